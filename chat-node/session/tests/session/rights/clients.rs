@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use chat_protocol::Line;
-use chat_session::{ClientInfo, ConnectionId, Framing};
+use chat_session::{ClientInfo, ConnectionId, Framing, HookPost, HookRate};
 use chat_state::{
     command::Fingerprint,
     ids::FeatureLevel,
@@ -14,7 +14,7 @@ use contract::{config::ConnectionLimits, duration::Span};
 
 use super::{
     model::MessageNumber,
-    steps::{Action, DECLARED, Device, Form, Key, MANAGED, Mask, Moderation, Name, Preference, Step},
+    steps::{Action, DECLARED, Device, Form, Key, MANAGED, Mask, Moderation, NICKS, Name, Preference, Step},
 };
 use crate::harness::room::Room;
 
@@ -29,8 +29,8 @@ const LEVEL_BEFORE_RULES: FeatureLevel = FeatureLevel(4);
 const CAPABILITIES: &str =
     "sasl batch message-tags server-time echo-message standard-replies draft/chathistory chatroom.dev/resume";
 /// Capabilities that the room offers only after its feature level was raised.
-const LATER_CAPABILITIES: &str =
-    "chatroom.dev/channels draft/multiline draft/message-redaction draft/event-playback soju.im/search";
+const LATER_CAPABILITIES: &str = "chatroom.dev/channels chatroom.dev/preferences \
+    draft/multiline draft/message-redaction draft/event-playback soju.im/search";
 const SERVER_OPERATOR: Name = "root";
 /// The device of the server operator, whose connection lasts for a single step.
 const OPERATOR_DEVICE: Device = Device(0);
@@ -49,8 +49,24 @@ pub(crate) struct Clients {
 pub(crate) struct Client {
     pub(crate) connection: Option<ConnectionId>,
     token: String,
+    /// The notification level of each conversation, as the server last listed them.
+    pub(crate) notification_levels: BTreeMap<String, String>,
     /// The lines that the client has received since the last check.
     pub(crate) inbox: Vec<Received>,
+}
+
+impl Client {
+    fn track_notification_levels(&mut self, line: &Received) {
+        if line.params_after("BATCH", &["+preferences"]).is_some() {
+            self.notification_levels.clear();
+        }
+        let (conversation, level) = match line.params_after("PREFERENCE", &[]).as_deref() {
+            Some(&["NOTIFY", conversation, level]) => (conversation, level),
+            Some(&["MUTE", conversation]) => (conversation, "none"),
+            _ => return,
+        };
+        self.notification_levels.insert(conversation.to_owned(), level.to_owned());
+    }
 }
 
 pub(crate) struct Received(String);
@@ -71,7 +87,12 @@ impl Received {
 
     pub(crate) fn message(&self) -> Option<MessageNumber> {
         let reaction = || self.0.split_once("+draft/react=")?.1.split(' ').next();
-        self.0.rsplit_once(" :message ").map(|(_, number)| number).or_else(reaction)?.parse().ok()
+        self.0
+            .rsplit_once(" :message ")
+            .and_then(|(_, rest)| rest.split(' ').next())
+            .or_else(reaction)?
+            .parse()
+            .ok()
     }
 }
 
@@ -136,6 +157,11 @@ impl Clients {
             Step::DropAccount(account) => {
                 self.as_server_operator(&format!("NS DROP {account}"));
             }
+            Step::TransferChannel { channel, account } => {
+                self.as_server_operator(&format!("CS TRANSFER {channel} {account}"))
+            }
+            Step::DropChannel(channel) => self.as_server_operator(&format!("CS DROP {channel}")),
+            Step::PostByHook(channel) => self.post_by_hook(channel, context.message),
             Step::ResumeWindowPasses => {
                 self.sent.push("the resume window passes".into());
                 // The window begins when a background job has seen the session without a connection.
@@ -196,6 +222,9 @@ impl Clients {
                 let sign = if is_set { '+' } else { '-' };
                 let line = match preference {
                     Preference::AccountsOnly => format!("MODE {nick} {sign}R"),
+                    Preference::Notify { conversation, level } => {
+                        format!("NOTIFY {conversation} {}", if is_set { level } else { "default" })
+                    }
                     Preference::Accept(guest) => format!("ACCEPT {sign}{guest}"),
                     Preference::Silence(Mask::Nick(other)) => format!("SILENCE {sign}{other}!*@*"),
                     Preference::Silence(Mask::Account(other)) => format!("SILENCE {sign}~a:{other}"),
@@ -204,13 +233,14 @@ impl Clients {
             }
             Action::Join(name, None) => self.send(device, &format!("JOIN {name}")),
             Action::Join(name, Some(Key(key))) => self.send(device, &format!("JOIN {name} key{key}")),
+            Action::JoinAndKeep(name) => self.send(device, &format!("@chatroom.dev/keep=yes JOIN {name}")),
             Action::Part(name) => self.send(device, &format!("PART {name}")),
             Action::Moderate(name, moderation) => self.send(device, &moderation_line(name, moderation)),
         }
     }
 
     fn say(&mut self, device: Device, target: Name, message: MessageNumber, form: Form) {
-        let text = format!("PRIVMSG {target} :message {message}");
+        let text = format!("PRIVMSG {target} :message {message} @here");
         let lines = match form {
             Form::Multiline => vec![
                 format!("BATCH +b draft/multiline {target}"),
@@ -222,6 +252,30 @@ impl Clients {
             Form::Line | Form::Generated => vec![text],
         };
         lines.iter().for_each(|line| self.send(device, line));
+        self.record_msgid(device, message);
+    }
+
+    fn post_by_hook(&mut self, channel: Name, message: MessageNumber) {
+        self.sent.push(format!("a hook posts message {message} to {channel}"));
+        let post = HookPost {
+            request: message as u64,
+            // Sharing a name with the hook must give an account no permissions.
+            hook: NICKS[0].into(),
+            channel: channel.into(),
+            text: format!("message {message} @here"),
+            idempotency_key: None,
+            rate: HookRate { per_minute: u16::MAX, burst: u16::MAX },
+        };
+        self.room.worker.post_hook_message(self.room.now, post);
+        self.room.run_until_idle();
+        for device in self.all.keys().copied().collect::<Vec<_>>() {
+            self.receive(device);
+            self.record_msgid(device, message);
+        }
+    }
+
+    /// Records the msgid of `message` if the device has just received it.
+    fn record_msgid(&mut self, device: Device, message: MessageNumber) {
         let inbox = &self.all[&device].inbox;
         let echo =
             inbox.iter().position(|line| line.message() == Some(message)).map_or(&[][..], |at| &inbox[..=at]);
@@ -339,6 +393,7 @@ impl Clients {
         if let Some(token) = lines.iter().find_map(|line| line.params_after("RESUME", &["TOKEN"])) {
             self.client(device).token = token.concat();
         }
+        lines.iter().for_each(|line| self.client(device).track_notification_levels(line));
         if self.room.closed.remove(&connection).is_some() {
             self.room.worker.remove_connection(connection);
             self.client(device).connection = None;
@@ -368,6 +423,9 @@ fn moderation_line(channel: Name, moderation: Moderation) -> String {
     let mode = |is_set: bool, rest: &str| format!("MODE {channel} {}{rest}", if is_set { '+' } else { '-' });
     match moderation {
         Moderation::Register => format!("CS REGISTER {channel}"),
+        Moderation::Keep => format!("CS KEEP {channel}"),
+        Moderation::Transfer(account) => format!("CS TRANSFER {channel} {account}"),
+        Moderation::RestrictBroadcasts(is_set) => mode(is_set, "H"),
         Moderation::Unregister => format!("CS DROP {channel}"),
         Moderation::Access(account, Some(rank)) => format!("CS ACCESS {channel} ADD {account} {rank:?}"),
         Moderation::Access(account, None) => format!("CS ACCESS {channel} DEL {account}"),

@@ -3,8 +3,8 @@
 use super::{
     model::Model,
     steps::{
-        Action, CHANNELS, Device, Key, Mask, Moderation, NICKS, Name, Preference, REGULAR, Rank, Step,
-        is_channel,
+        Action, CHANNELS, DECLARED, Device, Key, Mask, Moderation, NICKS, Name, Preference, REGULAR, Rank,
+        Step, is_channel,
     },
 };
 use crate::harness::random::Seeded;
@@ -63,7 +63,7 @@ impl StepGenerator {
             70..73 => return self.reuse_account_name(model, &connected),
             _ => {}
         }
-        let action = match self.below(200) {
+        let action = match self.below(220) {
             0..40 => return self.talk(model, device),
             40..48 => return self.redaction(model, &connected),
             48..54 => return self.change_preference(model, device, &connected),
@@ -82,7 +82,20 @@ impl StepGenerator {
             191 => self.pick(&[Action::DropEverything, Action::DropEverythingAndFailOver]),
             192..195 => return vec![self.pick(&[Step::ResetPassword(account), Step::DropAccount(account)])],
             195..198 => return vec![Step::ResumeWindowPasses],
-            _ => return vec![self.pick(&[Step::Restart, Step::FailOver])],
+            198..200 => return vec![self.pick(&[Step::Restart, Step::FailOver])],
+            200..210 => return self.change_ownership(model, &connected),
+            210..213 => return self.post_by_hook(device),
+            213..216 => {
+                let name = self.channel();
+                let restrict = Action::Moderate(name, Moderation::RestrictBroadcasts(self.chance(75)));
+                let by = self.pick(&[moderator(model, name, &connected), device]);
+                return vec![Step::By(by, restrict), Step::By(device, Action::Say(name))];
+            }
+            _ => {
+                let conversation = self.pick(&[self.busy_channel, account]);
+                let level = self.pick(&["all", "mentions", "none"]);
+                Action::Prefer(Preference::Notify { conversation, level }, self.chance(75))
+            }
         };
         vec![Step::By(device, action)]
     }
@@ -196,12 +209,46 @@ impl StepGenerator {
             [ban, Moderation::BanException(nick, true)],
         ]);
         let mut steps = rules.map(|rule| Step::By(moderator, Action::Moderate(name, rule))).to_vec();
-        steps.push(Step::DropAccount(nick));
+        steps.extend(self.replace_account(model, nick).0);
+        steps
+    }
+
+    /// Generates steps in which the account `nick` is deleted, and a new client registers the name and tries to
+    /// join. Also returns that client.
+    fn replace_account(&mut self, model: &Model, nick: Name) -> (Vec<Step>, Device) {
+        let mut steps = vec![Step::DropAccount(nick)];
         let owners = model.devices(|session| Some(session.presence) == model.holder_of(nick));
         steps.extend(owners.into_iter().map(|owner| Step::By(owner, Action::Quit)));
         let device = self.new_device();
         steps.push(Step::Connect { device, nick, account: None });
         steps.extend([Action::Register, self.join(model)].map(|action| Step::By(device, action)));
+        (steps, device)
+    }
+
+    /// Generates an attempt to keep, transfer or drop a channel. Some attempts come from the next owner of the
+    /// founder's name.
+    fn change_ownership(&mut self, model: &Model, connected: &[Device]) -> Vec<Step> {
+        let (channel, account) = (self.channel(), self.account(model));
+        let founder = model.channels.get(channel).and_then(|found| model.account_name(found.founder()?));
+        let transfer = Moderation::Transfer(account);
+        let change =
+            self.pick(&[Moderation::Keep, Moderation::Keep, transfer, transfer, Moderation::Unregister]);
+        let (mut steps, device) = match (self.below(10), founder) {
+            (0, _) => return vec![Step::DropChannel(channel)],
+            (1 | 2, _) => return vec![Step::TransferChannel { channel, account }],
+            (3, Some(founder)) if founder != REGULAR => self.replace_account(model, founder),
+            (4 | 5, _) => (Vec::new(), self.pick(connected)),
+            _ => (Vec::new(), moderator(model, channel, connected)),
+        };
+        steps.push(Step::By(device, Action::Moderate(channel, change)));
+        steps
+    }
+
+    /// Generates steps in which a hook posts a message, and a client may try to delete it.
+    fn post_by_hook(&mut self, device: Device) -> Vec<Step> {
+        let name = self.pick(&[DECLARED, DECLARED, DECLARED, self.busy_channel]);
+        let mut steps = vec![Step::By(device, Action::Join(name, None)), Step::PostByHook(name)];
+        steps.extend(self.chance(60).then_some(Step::By(device, Action::Redact(name, 0))));
         steps
     }
 
@@ -264,6 +311,9 @@ impl StepGenerator {
     fn join(&mut self, model: &Model) -> Action {
         let name = self.channel();
         let key = model.channels.get(name).and_then(|channel| channel.key.as_ref()).map(|(key, _)| *key);
+        if self.chance(10) {
+            return Action::JoinAndKeep(name);
+        }
         Action::Join(name, self.pick(&[key, key, None, None, Some(Key(0))]))
     }
 

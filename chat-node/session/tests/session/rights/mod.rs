@@ -4,7 +4,7 @@
 //! - `model/`: the rules.
 //! - `steps.rs`, `generator.rs`: the possible steps, and their generation from a seed.
 //! - `clients.rs`: sends the steps as IRC commands.
-//! - `run.rs`, `history_checks.rs`: the comparison after each step.
+//! - `run.rs`, `history_checks.rs`, `setting_checks.rs`: the comparison after each step.
 //! - `report.rs`: shrinks a failing run and describes it.
 //!
 //! `RIGHTS_SEEDS=500` runs 500 seeds, and `RIGHTS_SEEDS=17..18` runs only seed 17.
@@ -15,6 +15,7 @@ mod history_checks;
 mod model;
 mod report;
 mod run;
+mod setting_checks;
 mod steps;
 
 use std::{
@@ -71,6 +72,9 @@ fn joins_and_reads_match_the_permission_model() {
         }
         for reply in ["477", "486", "531", "REDACT", "REDACT_FORBIDDEN", "UNKNOWN_MSGID", "INVALID_TARGET"] {
             assert!(decisive.contains(reply), "the runs prove nothing about {reply}: nobody got it");
+        }
+        for case in ["ABSENT", "no-broadcast", "a kept channel without a founder"] {
+            assert!(decisive.contains(case), "the runs prove nothing about {case}: it never occurred");
         }
         assert!(most_presences >= 200, "no account connected more than {most_presences} times");
     }

@@ -102,7 +102,9 @@ impl Run {
             self.check_reply(device, step, &expected)?;
         }
         self.check_sessions()?;
-        self.check_deliveries(matches!(step, Step::Resume(_)))
+        self.check_broadcasts()?;
+        self.check_deliveries(matches!(step, Step::Resume(_)))?;
+        self.check_settings(step)
     }
 
     fn check_reply(&mut self, device: Device, step: Step, expected: &Expected) -> Result<(), Violation> {

@@ -32,6 +32,15 @@ pub(crate) enum Step {
     ResetPassword(Name),
     /// A server operator deletes the account.
     DropAccount(Name),
+    /// A server operator makes an account the founder of a channel.
+    TransferChannel {
+        channel: Name,
+        account: Name,
+    },
+    /// A server operator ends a channel's registration.
+    DropChannel(Name),
+    /// A hook tries to post a message to the channel.
+    PostByHook(Name),
     ResumeWindowPasses,
     Restart,
     FailOver,
@@ -49,12 +58,21 @@ impl Step {
 
     /// Returns the channel or nick whose conversation the step is most likely to affect.
     pub(crate) fn target(self) -> Option<Name> {
-        use Action::{Join, Moderate, Nick, Part, Redact, Say};
+        use Action::{Join, JoinAndKeep, Moderate, Nick, Part, Redact, Say};
         match self {
             Self::Connect { nick: name, .. }
+            | Self::TransferChannel { channel: name, .. }
+            | Self::DropChannel(name)
+            | Self::PostByHook(name)
             | Self::By(
                 _,
-                Nick(name) | Say(name) | Redact(name, _) | Join(name, _) | Part(name) | Moderate(name, _),
+                Nick(name)
+                | Say(name)
+                | Redact(name, _)
+                | Join(name, _)
+                | JoinAndKeep(name)
+                | Part(name)
+                | Moderate(name, _),
             ) => Some(name),
             _ => None,
         }
@@ -83,6 +101,8 @@ pub(crate) enum Action {
     Redact(Name, usize),
     Prefer(Preference, bool),
     Join(Name, Option<Key>),
+    /// Joins a channel, and asks to keep it if the JOIN creates it.
+    JoinAndKeep(Name),
     Part(Name),
     Moderate(Name, Moderation),
 }
@@ -92,6 +112,7 @@ pub(crate) enum Preference {
     AccountsOnly,
     Accept(Name),
     Silence(Mask),
+    Notify { conversation: Name, level: &'static str },
 }
 
 /// The form in which a message is sent. The same rules apply to all forms.
@@ -108,6 +129,8 @@ pub(crate) enum Form {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moderation {
     Register,
+    Keep,
+    Transfer(Name),
     Unregister,
     Access(Name, Option<Rank>),
     Invite(Name),
@@ -115,6 +138,7 @@ pub(crate) enum Moderation {
     InviteOnly(bool),
     AccountsOnly(bool),
     OnlyAccountsSpeak(bool),
+    RestrictBroadcasts(bool),
     Key(Option<Key>),
     Limit(Option<usize>),
     Ban(Mask, bool),

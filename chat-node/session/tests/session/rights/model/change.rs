@@ -30,7 +30,7 @@ impl Model {
         (!is_unspecified).then_some(user)
     }
 
-    /// Deletes an account with its permissions and channel registrations.
+    /// Deletes an account with its permissions, and the registrations of its channels that are not kept.
     ///
     /// Its clients stay connected as the guests that they were before signing in. Its messages are kept.
     pub(super) fn drop_account(&mut self, account: User) {
@@ -49,7 +49,7 @@ impl Model {
         }
         for channel in self.channels.values_mut() {
             channel.invitations.remove(&account);
-            if channel.access.remove(&account) == Some(Rank::Founder) {
+            if channel.access.remove(&account) == Some(Rank::Founder) && !channel.is_kept {
                 channel.access.clear();
             }
         }

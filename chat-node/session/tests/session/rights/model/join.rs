@@ -63,12 +63,17 @@ pub(crate) struct Channel {
     pub(super) awaits_return: bool,
     /// The access list, including the founder. Empty unless the channel is registered or declared.
     pub(crate) access: BTreeMap<User, Rank>,
+    /// Whether the registration outlives the founder's account.
+    pub(super) is_kept: bool,
+    /// The accounts that have joined, and have neither parted nor been kicked.
+    pub(super) joined_accounts: BTreeSet<User>,
     /// The accounts that bypass `+i`, or `None` if `+i` is not set.
     pub(super) invite_passes: Option<BTreeSet<User>>,
     /// The channel key and the accounts that may join without it, or `None` if `+k` is not set.
     pub(crate) key: Option<(Key, BTreeSet<User>)>,
     pub(super) is_accounts_only: bool,
     pub(super) only_accounts_speak: bool,
+    pub(super) restricts_broadcasts: bool,
     pub(super) limit: Option<usize>,
     /// The bans, each with the logical time at which it was set.
     pub(crate) bans: BTreeMap<Mask, usize>,
@@ -170,6 +175,7 @@ impl Model {
         let was_invited_guest = channel.invitations.remove(&presence.guest).is_some();
         if let Some(account) = self.accounts.get_mut(&user) {
             account.channels.insert(name);
+            channel.joined_accounts.insert(user);
             if let Some((_, passes)) = channel.key.as_mut().filter(|(key, _)| Some(*key) == given) {
                 passes.insert(user);
             }
@@ -204,8 +210,11 @@ impl Model {
     /// Revokes the user's `+i` and `+k` bypasses after a part or kick, and removes the channel from the
     /// account's list.
     pub(super) fn end_passes(&mut self, user: User, name: Name) {
-        for passes in self.channels.get_mut(name).into_iter().flat_map(Channel::passes) {
-            passes.remove(&user);
+        if let Some(channel) = self.channels.get_mut(name) {
+            channel.joined_accounts.remove(&user);
+            for passes in channel.passes() {
+                passes.remove(&user);
+            }
         }
         if let Some(account) = self.accounts.get_mut(&user) {
             account.channels.remove(name);
@@ -228,6 +237,7 @@ impl Model {
     pub(super) fn hand_over_channels(&mut self, presence: PresenceId, account: User) {
         for (name, channel) in &mut self.channels {
             if channel.members.contains_key(&presence) {
+                channel.joined_accounts.insert(account);
                 channel.passes().for_each(|passes| passes.extend([account]));
                 self.accounts.entry(account).and_modify(|account| account.channels.extend([*name]));
             }
@@ -236,7 +246,7 @@ impl Model {
 
     pub(super) fn end_empty_channels(&mut self) {
         self.channels.retain(|_, channel| {
-            !channel.members.is_empty() || !channel.access.is_empty() || channel.awaits_return
+            !channel.members.is_empty() || !channel.is_temporary() || channel.awaits_return
         });
     }
 }

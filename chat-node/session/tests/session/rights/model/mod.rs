@@ -1,8 +1,9 @@
 //! A model of the rules in `docs/rights.md`. It shares no code with the server.
 //!
 //! - `join.rs`, `read.rs`, `change.rs`: joining channels, reading history, and changing or deleting accounts.
+//! - `kept_channels.rs`: how long a channel lasts, who owns it, and its absent members.
 //! - `redact.rs`: deleting a single message.
-//! - `preferences.rs`: who may send direct messages to a user.
+//! - `preferences.rs`: who may send direct messages to a user, and notification levels.
 //! - `users.rs`: sessions, nicks and accounts.
 //! - `moderate.rs`: channel moderation.
 //!
@@ -11,6 +12,7 @@
 
 mod change;
 mod join;
+mod kept_channels;
 mod moderate;
 mod preferences;
 mod read;
@@ -122,6 +124,11 @@ impl Model {
             }
             Step::ResetPassword(name) => self.sign_out(self.account_named(name)?, None),
             Step::DropAccount(name) => self.drop_account(self.droppable(self.account_named(name)?)?),
+            Step::TransferChannel { channel, account } => {
+                self.transfer(channel, self.account_named(account)?)?
+            }
+            Step::DropChannel(name) => self.unregister(name)?,
+            Step::PostByHook(name) => return self.post_by_hook(name),
             Step::ResumeWindowPasses => self.pass_resume_window(),
             Step::Restart | Step::FailOver => self.lose_connections(),
             Step::Upgrade => {
@@ -159,6 +166,7 @@ impl Model {
             Action::Redact(target, later) => return self.redact(device, target, later),
             Action::Prefer(preference, is_set) => self.prefer(presence, preference, is_set)?,
             Action::Join(name, key) => return self.join(presence, name, key),
+            Action::JoinAndKeep(name) => return self.join_and_keep(presence, name),
             Action::Part(name) => self.part(presence, name)?,
             Action::Moderate(name, moderation) => self.moderate(presence, name, moderation)?,
         }
@@ -185,7 +193,10 @@ fn is_same_before_upgrade(step: Step) -> bool {
                 | Action::Part(_)
                 | Action::Moderate(_, Register | Access(..))
         ),
-        Step::ResetPassword(_) | Step::DropAccount(_) => false,
+        Step::ResetPassword(_)
+        | Step::DropAccount(_)
+        | Step::TransferChannel { .. }
+        | Step::PostByHook(_) => false,
         _ => true,
     }
 }

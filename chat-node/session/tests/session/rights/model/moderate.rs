@@ -23,15 +23,17 @@ impl Model {
         let channel = self.channels.get(name)?;
         let rank = channel.members.get(&presence).copied().flatten();
         let is_allowed = match moderation {
-            Moderation::Register => {
-                rank >= Some(Rank::Op) && self.accounts.contains_key(&user) && channel.access.is_empty()
+            Moderation::Register | Moderation::Keep if channel.is_temporary() => {
+                rank >= Some(Rank::Op) && self.accounts.contains_key(&user)
             }
-            Moderation::Unregister | Moderation::Access(..) => {
-                channel.access.get(&user) == Some(&Rank::Founder)
+            Moderation::Register => false,
+            Moderation::Keep | Moderation::Transfer(_) | Moderation::Unregister | Moderation::Access(..) => {
+                channel.founder() == Some(user)
             }
             Moderation::InviteOnly(_)
             | Moderation::AccountsOnly(_)
             | Moderation::OnlyAccountsSpeak(_)
+            | Moderation::RestrictBroadcasts(_)
             | Moderation::Key(_)
             | Moderation::Limit(_) => rank >= Some(Rank::Op),
             Moderation::Invite(_) => {
@@ -47,7 +49,18 @@ impl Model {
         let accounts: BTreeSet<User> = members.filter(|member| self.accounts.contains_key(member)).collect();
         match moderation {
             Moderation::Register => self.channel(name).access.extend([(user, Rank::Founder)]),
-            Moderation::Unregister => self.channel(name).access.clear(),
+            Moderation::Keep => {
+                self.channel(name).access.insert(user, Rank::Founder);
+                self.channel(name).is_kept = true;
+            }
+            Moderation::Transfer(account) => {
+                if let Some(member) = self.account_named(account).filter(|account| accounts.contains(account))
+                {
+                    self.transfer(name, member)?;
+                }
+            }
+            Moderation::Unregister => self.unregister(name)?,
+            Moderation::RestrictBroadcasts(is_set) => self.channel(name).restricts_broadcasts = is_set,
             Moderation::Access(account, rank) => {
                 let account = self.account_named(account).filter(|account| *account != user)?;
                 self.channel(name).access.remove(&account);

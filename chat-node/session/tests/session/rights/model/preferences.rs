@@ -1,15 +1,16 @@
 //! Rules for who may send direct messages and invitations to a user: "Send messages" in `docs/rights.md`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Model, Presence, PresenceId, User};
-use crate::rights::steps::{Mask, Preference};
+use crate::rights::steps::{Device, Mask, Name, Preference};
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Preferences {
     is_accounts_only: bool,
     accepted: BTreeSet<PresenceId>,
     silenced: BTreeSet<Mask>,
+    notification_levels: BTreeMap<Name, &'static str>,
 }
 
 impl Model {
@@ -17,6 +18,11 @@ impl Model {
     /// has some.
     fn preferences_of(&self, user: User, guest: Option<User>) -> Preferences {
         self.preferences.get(&user).or_else(|| self.preferences.get(&guest?)).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn notification_levels(&self, device: Device) -> BTreeMap<Name, &'static str> {
+        let Presence { user, guest, .. } = self.presence_of(device);
+        self.preferences_of(user, Some(guest)).notification_levels
     }
 
     pub(super) fn prefer(
@@ -30,6 +36,10 @@ impl Model {
         let mut after = before.clone();
         match preference {
             Preference::AccountsOnly => after.is_accounts_only = is_set,
+            Preference::Notify { conversation, level } => {
+                after.notification_levels.remove(conversation);
+                after.notification_levels.extend(is_set.then_some((conversation, level)));
+            }
             Preference::Accept(nick) => insert_or_remove(&mut after.accepted, self.holder_of(nick)?, is_set),
             Preference::Silence(mask) => insert_or_remove(&mut after.silenced, mask, is_set),
         }

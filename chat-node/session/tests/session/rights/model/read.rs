@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Expected, Model, Presence, PresenceId, User};
-use crate::rights::steps::{Device, Form, Name, is_channel};
+use crate::rights::steps::{DECLARED, Device, Form, Name, is_channel};
 
 /// Messages are numbered in the order in which they were written.
 pub(crate) type MessageNumber = usize;
@@ -22,6 +22,8 @@ pub(super) struct Message {
     /// For a direct message, the presence to which it was addressed.
     pub(super) addressed: Option<PresenceId>,
     pub(super) form: Form,
+    /// Whether `@here` in the text must notify no one.
+    is_broadcast_suppressed: bool,
     /// Whether the message was erased together with its author's account.
     pub(super) is_erased: bool,
     pub(super) is_redacted: bool,
@@ -45,6 +47,7 @@ impl Message {
             form: Form::Generated,
             delivered_to: BTreeSet::new(),
             addressed: None,
+            is_broadcast_suppressed: false,
             is_erased: false,
             is_redacted: false,
             predates_upgrade: false,
@@ -210,6 +213,8 @@ impl Model {
             if let Some(rank) = channel.members.get(&presence).filter(may_speak) {
                 // The model does not cover which members a ban prevents from speaking.
                 (rank.is_some() || channel.bans.is_empty()).then_some(())?;
+                message.is_broadcast_suppressed =
+                    channel.restricts_broadcasts && rank.is_none() && form != Form::Reaction;
                 channel.history.push(number);
                 message.delivered_to.extend(channel.members.keys());
                 conversation = Some(Conversation::Channel(target));
@@ -229,6 +234,35 @@ impl Model {
                 conversation = Some(Conversation::between(from.user, to.user));
             }
         }
+        self.add_message(message);
+        Some(Expected::Said(number, form, conversation))
+    }
+
+    /// Posts a hook's message, which only a declared channel accepts. Its author is not any of the users.
+    pub(super) fn post_by_hook(&mut self, name: Name) -> Option<Expected> {
+        let members = &self.channels.get(name)?.members;
+        // The test learns the msgid from a connected member.
+        self.devices(|session| session.is_connected && members.contains_key(&session.presence)).first()?;
+        let hook = User(self.next_number());
+        let from = Side { user: hook, nick: "hook", original: hook };
+        let mut message = Message { form: Form::Line, ..Message::between(from, None) };
+        let number = self.messages.len();
+        if name == DECLARED {
+            let channel = self.channels.get_mut(name)?;
+            channel.history.push(number);
+            message.delivered_to.extend(channel.members.keys());
+        }
+        self.add_message(message);
+        Some(Expected::Said(number, Form::Line, (name == DECLARED).then_some(Conversation::Channel(name))))
+    }
+
+    pub(crate) fn is_broadcast_suppressed(&self, number: MessageNumber) -> bool {
+        self.messages[number].is_broadcast_suppressed
+    }
+
+    /// Adds a message, and records which clients must receive it.
+    fn add_message(&mut self, message: Message) {
+        let number = self.messages.len();
         for session in self.sessions.values_mut() {
             let user = self.presences[&session.presence].user;
             let is_participant = !self.awaits_upgrade && message.other_than(user).is_some();
@@ -236,7 +270,6 @@ impl Model {
             session.due.extend(is_due.then_some(number));
         }
         self.messages.push(message);
-        Some(Expected::Said(number, form, conversation))
     }
 
     pub(super) fn side(&self, presence: PresenceId) -> Side {

@@ -1,0 +1,76 @@
+//! Rules for the lifetime and ownership of channels: "Keep a channel" in `docs/rights.md`.
+
+use std::collections::BTreeSet;
+
+use super::{Expected, Model, PresenceId, User, join::Channel};
+use crate::rights::steps::{DECLARED, Name, Rank};
+
+impl Channel {
+    pub(super) fn is_temporary(&self) -> bool {
+        self.access.is_empty() && !self.is_kept
+    }
+
+    pub(crate) fn founder(&self) -> Option<User> {
+        self.access.iter().find(|(_, rank)| **rank == Rank::Founder).map(|(account, _)| *account)
+    }
+}
+
+impl Model {
+    /// Joins a channel, and keeps it if an account has created it with this JOIN.
+    pub(super) fn join_and_keep(&mut self, presence: PresenceId, name: Name) -> Option<Expected> {
+        let user = self.presences[&presence].user;
+        let is_new = !self.channels.contains_key(name);
+        let expected = self.join(presence, name, None)?;
+        if is_new && self.accounts.contains_key(&user) {
+            let channel = self.channels.get_mut(name)?;
+            channel.access.insert(user, Rank::Founder);
+            self.transfer(name, user)?;
+        }
+        Some(expected)
+    }
+
+    /// Makes `account` the founder of a registered channel, which becomes kept.
+    pub(super) fn transfer(&mut self, name: Name, account: User) -> Option<()> {
+        let presences: Vec<_> = self.presences_of(account).collect();
+        let channel = self.channels.get_mut(name)?;
+        if name != DECLARED && !channel.is_temporary() {
+            channel.access.retain(|_, rank| *rank != Rank::Founder);
+            channel.access.insert(account, Rank::Founder);
+            channel.is_kept = true;
+            presences.into_iter().for_each(|presence| channel.claim_rank(presence, account));
+        }
+        Some(())
+    }
+
+    pub(super) fn unregister(&mut self, name: Name) -> Option<()> {
+        let channel = self.channels.get_mut(name)?;
+        if name != DECLARED {
+            channel.access.clear();
+            channel.is_kept = false;
+        }
+        self.end_empty_channels();
+        Some(())
+    }
+
+    /// Returns the lifetime of an existing channel, as `CHANNELINFO` reports it.
+    pub(crate) fn lifetime(&self, name: Name) -> &'static str {
+        match &self.channels[name] {
+            _ if name == DECLARED => "declared",
+            channel if channel.is_kept => "kept",
+            channel if channel.is_temporary() => "temporary",
+            _ => "registered",
+        }
+    }
+
+    /// Returns the accounts that belong to an existing channel, but are not in it at the moment.
+    pub(crate) fn absent_members(&self, name: Name) -> BTreeSet<Name> {
+        let channel = &self.channels[name];
+        if channel.is_temporary() {
+            return BTreeSet::new();
+        }
+        let is_present =
+            |account| self.presences_of(account).any(|presence| channel.members.contains_key(&presence));
+        let absent = channel.joined_accounts.iter().filter(|account| !is_present(**account));
+        absent.filter_map(|account| self.account_name(*account)).collect()
+    }
+}

@@ -1,0 +1,93 @@
+//! Compares the effects of channel and user settings with the model: the lifetime of a channel, its absent
+//! members, restricted broadcasts and notification levels.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    clients::{contains_line, quote},
+    run::{Run, Violation, require},
+    steps::{CHANNELS, Device, Name, Step, is_channel},
+};
+
+impl Run {
+    /// Checks the notification levels of all clients, and one client's view of one channel. The client and the
+    /// channel are those of `step`, or else chosen round-robin.
+    pub(crate) fn check_settings(&mut self, step: Step) -> Result<(), Violation> {
+        let connected = self.model.devices(|session| session.is_connected);
+        if self.model.awaits_upgrade || connected.is_empty() {
+            return Ok(());
+        }
+        connected.iter().try_for_each(|device| self.check_notification_levels(*device))?;
+        let turn = self.steps.len();
+        let actor = step.actor().filter(|device| connected.contains(device));
+        let channel =
+            step.target().filter(|name| is_channel(name)).unwrap_or(CHANNELS[turn % CHANNELS.len()]);
+        self.check_channel_info(actor.unwrap_or(connected[turn % connected.len()]), channel)
+    }
+
+    fn check_notification_levels(&self, device: Device) -> Result<(), Violation> {
+        let listed = self.clients.all[&device].notification_levels.iter();
+        let listed: BTreeMap<&str, &str> = listed.map(|(name, level)| (&**name, &**level)).collect();
+        let expected = self.model.notification_levels(device);
+        require(listed == expected, "notification levels follow the account and end with it", || {
+            format!("{device:?} expected {expected:?}, got {listed:?}")
+        })
+    }
+
+    fn check_channel_info(&mut self, device: Device, name: Name) -> Result<(), Violation> {
+        let reply = self.clients.ask(device, &format!("CHANNELINFO {name}"));
+        if self.model.channel_history(device, name).is_none() {
+            let is_revealed =
+                contains_line(&reply, "CHANNELINFO", &[]) || contains_line(&reply, "ABSENT", &[]);
+            return require(!is_revealed, "only members see absent members", || quote(&reply));
+        }
+        let lifetime = self.model.lifetime(name);
+        require(
+            contains_line(&reply, "CHANNELINFO", &[name, lifetime]),
+            "a channel has the right lifetime",
+            || format!("expected {lifetime}, got{}", quote(&reply)),
+        )?;
+        if lifetime == "kept" && self.model.channels[name].founder().is_none() {
+            self.decisive.insert("a kept channel without a founder".to_owned());
+        }
+        // Unspecified: accounts that joined before the upgrade.
+        let is_specified = |account: &&str| {
+            let account = self.model.account_named(account);
+            account.is_none_or(|account| !self.model.accounts[&account].earlier_channels.contains(name))
+        };
+        let lists = reply.iter().filter_map(|line| line.params_after("ABSENT", &[name])).flatten();
+        let listed: BTreeSet<&str> =
+            lists.filter(|list| *list != "*").flat_map(|list| list.split(',')).filter(is_specified).collect();
+        let expected: BTreeSet<&str> =
+            self.model.absent_members(name).into_iter().filter(is_specified).collect();
+        if !expected.is_empty() {
+            self.decisive.insert("ABSENT".to_owned());
+        }
+        require(listed == expected, "members see the absent members", || {
+            format!("expected {expected:?} in {name}, got {listed:?}")
+        })
+    }
+
+    /// Checks the `no-broadcast` tag of the messages that the clients have just received.
+    pub(crate) fn check_broadcasts(&mut self) -> Result<(), Violation> {
+        for client in self.clients.all.values() {
+            let mut is_suppressed = false;
+            for line in &client.inbox {
+                // A multiline message has its tags on the line that opens the batch.
+                let tags = line.line().tags;
+                if tags.get("msgid").is_some() {
+                    is_suppressed = tags.get("+chatroom.dev/no-broadcast").is_some();
+                }
+                let Some(number) = line.message() else { continue };
+                let is_right = is_suppressed == self.model.is_broadcast_suppressed(number);
+                require(is_right, "+H restricts the members without a rank, and only them", || {
+                    format!("message {number} in{}", quote(&client.inbox))
+                })?;
+                if is_suppressed {
+                    self.decisive.insert("no-broadcast".to_owned());
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,13 +1,55 @@
 //! The SEARCH command (soju.im/search).
 
+use std::ops::RangeInclusive;
+
 use thiserror::Error;
 
-use crate::{tags::unescape, time::UnixMillis};
+use crate::{msgid::MsgId, tags::unescape, time::UnixMillis};
 
 pub const MAX_RESULTS: usize = 100;
 const DEFAULT_RESULTS: usize = 50;
 const MAX_TEXT_BYTES: usize = 256;
 const MAX_PHRASES: usize = 8;
+
+/// The attribute that searches for the reactions, redactions and corrections of messages.
+const REFERS_TO: &str = "chatroom.dev/refers-to";
+const MAX_MSGID_RANGES: usize = 16;
+/// Maximum number of results of a search with [`REFERS_TO`]. Most of the results are short reactions.
+const MAX_REFERRING_RESULTS: usize = 500;
+
+/// The quotation marks that keyboards and input methods produce. Each mark can open or close a phrase, because
+/// languages use the marks in opposite ways. Single curly quotes are excluded, since they are also apostrophes.
+const QUOTATION_MARKS: &str = "\"“”„‟«»‹›「」『』｢｣《》〝〞〟＂";
+
+/// A word or quoted phrase that a message must contain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Phrase {
+    pub text: String,
+    /// Whether a match may end in the middle of a word. A closing quotation mark rules that out.
+    pub is_prefix: bool,
+}
+
+/// A range of msgids in one shard. It has no lineage, because positions keep increasing across lineages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MsgIdRange {
+    pub shard: u32,
+    pub positions: RangeInclusive<u64>,
+}
+
+impl MsgIdRange {
+    pub fn contains(&self, msgid: MsgId) -> bool {
+        self.shard == msgid.stream.shard && self.positions.contains(&msgid.position)
+    }
+
+    /// Parses `FIRST..LAST` or a single msgid.
+    fn parse(text: &str) -> Option<Self> {
+        let (first, last) = text.split_once("..").unwrap_or((text, text));
+        let first: MsgId = first.parse().ok()?;
+        let last: MsgId = last.parse().ok()?;
+        let range = Self { shard: first.stream.shard, positions: first.position..=last.position };
+        range.contains(last).then_some(range)
+    }
+}
 
 /// A parsed SEARCH request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +63,9 @@ pub struct SearchRequest {
     /// Latest message time to include.
     pub before: Option<UnixMillis>,
     /// The search terms: single words and quoted phrases. A message must contain all of them.
-    pub phrases: Vec<String>,
+    pub phrases: Vec<Phrase>,
+    /// If not empty, the search finds the reactions, redactions and corrections of these messages.
+    pub refers_to: Vec<MsgIdRange>,
     pub limit: usize,
 }
 
@@ -56,10 +100,17 @@ pub fn parse(attributes: &str) -> Result<SearchRequest, SearchError> {
                     return Err(invalid(&limits));
                 }
             }
+            REFERS_TO => {
+                let ranges: Option<Vec<_>> = value.split(',').map(MsgIdRange::parse).collect();
+                request.refers_to = ranges.filter(|ranges| ranges.len() <= MAX_MSGID_RANGES).ok_or_else(|| {
+                    invalid(&format!(
+                        "List 1 to {MAX_MSGID_RANGES} msgids or ascending ranges within a shard, as in 1.0-5..1.0-9,2.0-7"
+                    ))
+                })?;
+            }
             "limit" => {
                 let limit = value.parse::<usize>().ok().filter(|limit| *limit > 0);
-                request.limit =
-                    limit.ok_or_else(|| invalid("The limit must be a number from 1"))?.min(MAX_RESULTS);
+                request.limit = limit.ok_or_else(|| invalid("The limit must be a number from 1"))?;
             }
             _ => {
                 return Err(invalid(
@@ -68,18 +119,28 @@ pub fn parse(attributes: &str) -> Result<SearchRequest, SearchError> {
             }
         }
     }
+    let has_references = !request.refers_to.is_empty();
+    if has_references && (request.from.is_some() || !request.phrases.is_empty()) {
+        let problem = "This attribute cannot be combined with text or from".to_owned();
+        return Err(SearchError { attribute: REFERS_TO.to_owned(), problem });
+    }
+    request.limit = request.limit.min(if has_references { MAX_REFERRING_RESULTS } else { MAX_RESULTS });
     Ok(request)
 }
 
-/// Splits search text into words and quoted phrases.
-///
-/// Curly quotes are accepted because phone keyboards insert them. An unclosed quote extends to the end of the
-/// text.
-fn split_phrases(text: &str) -> Vec<String> {
-    let parts = text.split(['"', '“', '”', '„']).zip([false, true].into_iter().cycle());
-    let phrases =
-        parts.flat_map(|(part, is_quoted)| part.split(move |char: char| !is_quoted && char.is_whitespace()));
-    phrases.map(str::trim).filter(|phrase| !phrase.is_empty()).map(str::to_owned).collect()
+/// Splits search text into words and quoted phrases. An unclosed quote extends to the end of the text.
+fn split_phrases(text: &str) -> Vec<Phrase> {
+    let parts: Vec<_> = text.split(|char| QUOTATION_MARKS.contains(char)).collect();
+    let mut phrases = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        let is_quoted = index % 2 == 1;
+        let is_prefix = !is_quoted || index + 1 == parts.len();
+        let texts = part.split(|char: char| !is_quoted && char.is_whitespace()).map(str::trim);
+        phrases.extend(
+            texts.filter(|text| !text.is_empty()).map(|text| Phrase { text: text.to_owned(), is_prefix }),
+        );
+    }
+    phrases
 }
 
 #[cfg(test)]
@@ -90,7 +151,9 @@ mod tests {
     fn attributes_are_unescaped_and_the_text_is_split() {
         let request = parse(r#"in=#ops;text=a\:b\s"c\sd"\s„e f“ "g;limit=900;"#).unwrap();
         assert_eq!(request.target.as_deref(), Some("#ops"));
-        assert_eq!(request.phrases, ["a;b", "c d", "e f", "g"]);
+        let phrases: Vec<_> =
+            request.phrases.iter().map(|phrase| (&*phrase.text, phrase.is_prefix)).collect();
+        assert_eq!(phrases, [("a;b", true), ("c d", false), ("e f", false), ("g", true)]);
         assert_eq!(request.limit, MAX_RESULTS);
     }
 
@@ -105,6 +168,10 @@ mod tests {
             (&long, "text"),
             ("before=yesterday", "before"),
             ("limit=0", "limit"),
+            ("chatroom.dev/refers-to=", REFERS_TO),
+            ("chatroom.dev/refers-to=1.0-9..1.0-5", REFERS_TO),
+            ("chatroom.dev/refers-to=1.0-5..2.0-9", REFERS_TO),
+            ("chatroom.dev/refers-to=1.0-5;text=a", REFERS_TO),
         ] {
             assert_eq!(parse(attributes).unwrap_err().attribute, attribute, "{attributes}");
         }

@@ -4,6 +4,9 @@
 //! The index is stored inside its chunk, so it is copied, backed up and repaired with the chunk. A compaction
 //! that drops a message also drops the message's words. The terms are stored in a tantivy SSTable, which
 //! finds a prefix with one read.
+//!
+//! An index contains the terms of every [`TermVersion`] up to its own, so that older nodes can use it. Its version
+//! is a byte after the header. Release 0.4 neither writes nor reads that byte.
 
 use std::{collections::HashMap, fmt, io, ops::Range, sync::Arc};
 
@@ -20,7 +23,10 @@ use tantivy_sstable::{
     value::{ValueReader, ValueWriter},
 };
 
-use super::text_matching::{for_each_term, normalize, sender_names, sender_term};
+use super::{
+    folding::{TermVersion, normalize},
+    text_matching::{Lookup, TermRange, for_each_term, reference_term, sender_names, sender_term},
+};
 use crate::{block::Row, reader::ChunkReader};
 
 /// Number of consecutive messages that are indexed together as one group.
@@ -49,9 +55,20 @@ pub(crate) struct IndexHeader {
     checksums: Vec<u32>,
     /// The SSTable's footer, which contains the index of its data blocks.
     footer: Vec<u8>,
+    /// The latest version of the terms that both the index and this node have.
+    #[serde(skip)]
+    pub(super) term_version: TermVersion,
 }
 
 impl IndexHeader {
+    /// Verifies and decodes the header that is stored in `slice`.
+    pub(super) fn decode(slice: Slice, bytes: &[u8]) -> Result<Self, ChunkError> {
+        let (header, version) =
+            postcard::take_from_bytes(slice.verify(bytes)?).map_err(|_| slice.decode_error())?;
+        let term_version = if version.is_empty() { TermVersion::V1 } else { TermVersion::V2 };
+        Ok(Self { term_version, ..header })
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Self>() + 2 * self.groups_per_block.len() + 4 * self.checksums.len() + self.footer.len()
     }
@@ -97,15 +114,27 @@ impl IndexBuilder {
             let messages = group.iter().filter_map(|(_, record)| Some(record.message()?.1));
             let mut last_sender = "";
             for message in messages.filter(|message| message.kind.is_text()) {
-                normalize(&message.text, &mut folded);
-                for_each_term(&folded, |term| self.add_term(term));
+                self.add_text(&message.text, &mut folded);
                 for sender in sender_names(message) {
                     if std::mem::replace(&mut last_sender, sender) != sender {
                         self.add_term(&sender_term(sender));
                     }
                 }
             }
+            for msgid in group.iter().flat_map(|(_, record)| record.referenced_msgids()) {
+                self.add_term(&reference_term(msgid.stream.shard, msgid.position));
+            }
             self.current_group += 1;
+        }
+    }
+
+    fn add_text(&mut self, text: &str, buffer: &mut String) {
+        for version in [TermVersion::V2, TermVersion::V1] {
+            let depends_on_version = normalize(text, version, buffer);
+            for_each_term(buffer, |term| self.add_term(term));
+            if !depends_on_version {
+                break;
+            }
         }
     }
 
@@ -150,9 +179,11 @@ impl IndexBuilder {
             length,
             checksums,
             footer: footer.to_vec(),
+            term_version: TermVersion::V2,
         };
         chunk.extend_from_slice(blocks);
-        Some(Slice::append(chunk, &postcard::to_allocvec(&head).expect("writing to memory does not fail")))
+        let encoded = postcard::to_allocvec(&(&head, head.term_version as u8));
+        Some(Slice::append(chunk, &encoded.expect("writing to memory does not fail")))
     }
 }
 
@@ -173,14 +204,14 @@ fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
     writer.finish()
 }
 
-/// Returns one flag per block of the chunk. A flag is set if the block may contain a message that has a word
-/// starting with each of the `prefixes`.
+/// Returns one flag per block of the chunk. A flag is set if the block may contain a message that meets all
+/// `lookups`.
 pub(super) fn find_candidate_blocks(
     reader: &ChunkReader,
     head: &Arc<IndexHeader>,
-    prefixes: &[String],
+    lookups: &[Lookup],
 ) -> Result<Vec<bool>, ChunkError> {
-    let groups = find_groups(reader, head, prefixes).map_err(|error| {
+    let groups = find_groups(reader, head, lookups).map_err(|error| {
         error
             .downcast()
             .unwrap_or_else(|error| ChunkError::Damaged(format!("its word index is invalid: {error}")))
@@ -190,21 +221,24 @@ pub(super) fn find_candidate_blocks(
     Ok(head.groups_per_block.iter().map(has_any).collect())
 }
 
-fn find_groups(reader: &ChunkReader, head: &Arc<IndexHeader>, prefixes: &[String]) -> io::Result<Vec<bool>> {
+fn find_groups(reader: &ChunkReader, head: &Arc<IndexHeader>, lookups: &[Lookup]) -> io::Result<Vec<bool>> {
     let file = TableFile { reader: reader.clone(), head: Arc::clone(head) };
     let table = Dictionary::<PostingsTable>::open(FileSlice::new(Arc::new(file)))?;
     let mut groups = vec![true; head.groups_per_block.iter().copied().map(usize::from).sum()];
-    for prefix in prefixes.iter().map(|prefix| truncate_term(prefix)) {
+    for ranges in lookups {
         let mut remaining = vec![false; groups.len()];
-        // The byte 0xFF never occurs in UTF-8, so this range covers all terms with the prefix.
-        let mut terms = table.range().ge(prefix).lt([prefix, &[0xFF]].concat()).into_stream()?;
-        while terms.advance() {
-            let (mut gaps, mut next) = (&terms.value()[..], 0);
-            while let Some(group) =
-                read_varint(&mut gaps).map(|gap| next + gap).filter(|at| *at < groups.len())
-            {
-                remaining[group] = groups[group];
-                next = group + 1;
+        for TermRange { first, last_prefix } in ranges {
+            // The byte 0xFF never occurs in UTF-8, so this range covers all terms with the prefix.
+            let end = [truncate_term(last_prefix), &[0xFF]].concat();
+            let mut terms = table.range().ge(truncate_term(first)).lt(end).into_stream()?;
+            while terms.advance() {
+                let (mut gaps, mut next) = (&terms.value()[..], 0);
+                while let Some(group) =
+                    read_varint(&mut gaps).map(|gap| next + gap).filter(|at| *at < groups.len())
+                {
+                    remaining[group] = groups[group];
+                    next = group + 1;
+                }
             }
         }
         groups = remaining;
@@ -323,4 +357,29 @@ fn read_varint(bytes: &mut &[u8]) -> Option<usize> {
     let number: u32;
     (number, *bytes) = postcard::take_from_bytes(bytes).ok()?;
     usize::try_from(number).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn release_0_4_can_use_a_new_index() {
+        let mut builder =
+            IndexBuilder { groups_per_block: vec![1, 1], message_bytes: u64::MAX, ..Default::default() };
+        for text in ["Łódź", "\x1b[31mERROR"] {
+            builder.add_text(text, &mut String::new());
+        }
+        let decode_term = |term: &u128| String::from_utf8_lossy(&term.to_be_bytes()).replace('\0', "");
+        let mut terms: Vec<_> = builder.terms.keys().map(decode_term).collect();
+        terms.sort();
+        assert_eq!(terms, ["31merror", "error", "lodz", "łodz"]);
+
+        let mut chunk = Vec::new();
+        let slice = builder.append_to(&mut chunk).expect("the chunk has two blocks");
+        let header = crate::segment::slice_chunk_range(&chunk, 0, slice.range());
+        type ReleasedHeader = (Vec<u16>, u64, usize, Vec<u32>, Vec<u8>);
+        let released: ReleasedHeader = slice.decode_index(header).expect("the version is ignored");
+        assert_eq!(released.0, [1, 1]);
+    }
 }

@@ -2,8 +2,9 @@
 //!
 //! Chunks and blocks are read in time order, so the first results need only a few reads. A chunk's word index
 //! (`index.rs`) selects the blocks that may contain a match. `text_matching.rs` decides whether a message matches,
-//! and the shard's state decides whether the message still exists.
+//! and the shard's state decides whether the message still exists. `folding.rs` normalizes texts and queries.
 
+mod folding;
 pub(crate) mod index;
 mod text_matching;
 
@@ -14,6 +15,7 @@ use std::{
 
 use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::chunks::ChunkError;
+use chat_protocol::search::SearchRequest;
 use chat_state::{
     channels::history::{
         ConversationKey, Direction, Lane, Matches, Record, Search, SearchScope, SegmentScan,
@@ -21,7 +23,10 @@ use chat_state::{
     ids::{Position, ShardId},
 };
 
-use self::text_matching::Pattern;
+use self::{
+    folding::TermVersion,
+    text_matching::{Pattern, index_lookups},
+};
 use crate::{
     block::Row,
     reader::ChunkReader,
@@ -33,6 +38,13 @@ use crate::{
 /// Maximum number of search terms that are looked up in the full-text index. Each term costs one read per
 /// chunk, and additional terms barely narrow the search.
 const MAX_INDEX_LOOKUPS: usize = 8;
+
+/// Maximum number of blocks (32 MiB of text) that a search reads although an outdated word index lists no match
+/// in them. Such an index lacks the terms that only the current rules produce.
+///
+/// In the chunks after the one that reaches this limit, the search relies on the outdated index, because scanning
+/// a long history would time out.
+const MAX_UNLISTED_BLOCKS: usize = 1_024;
 
 /// Maximum number of reads that a search runs concurrently. A read spends most of its time waiting for the
 /// store or another node.
@@ -116,33 +128,45 @@ struct SearchStep {
 /// contain a match.
 enum StepOutput {
     Rows(Vec<Row>),
-    Blocks(Vec<Block>),
+    Blocks {
+        candidates: Vec<Block>,
+        /// The other blocks of the chunk, if its word index is outdated and so cannot rule them out.
+        unlisted: Vec<Block>,
+    },
 }
 
 impl SearchStep {
-    fn read(&self, store: &SegmentStore, prefixes: &[String]) -> Result<StepOutput, ChunkError> {
+    fn read(&self, store: &SegmentStore, request: &SearchRequest) -> Result<StepOutput, ChunkError> {
         let (reader, chunk) = (&self.chunk.reader, self.chunk.chunk());
         if let Some(block) = self.block {
             // Bypass the block cache, so that a search does not evict the history that users are reading.
             return reader.read_block(block).map(StepOutput::Rows);
         }
-        let Some(words) = chunk.word_index.filter(|_| !prefixes.is_empty()) else {
-            return Ok(StepOutput::Blocks(store.load_block_index(reader, chunk.index)?.to_vec()));
+        let has_terms = !request.phrases.is_empty() || !request.refers_to.is_empty();
+        let Some(words) = chunk.word_index.filter(|_| has_terms || request.from.is_some()) else {
+            let candidates = store.load_block_index(reader, chunk.index)?.to_vec();
+            return Ok(StepOutput::Blocks { candidates, unlisted: Vec::new() });
         };
         let head = store.word_indexes.get_or_load((reader.shard, reader.file), || {
-            let head: index::IndexHeader = words.decode_index(&reader.read(words.range())?)?;
+            let head = index::IndexHeader::decode(words, &reader.read(words.range())?)?;
             let bytes = head.memory_bytes();
             Ok::<_, ChunkError>((head, bytes))
         })?;
-        let may_match = index::find_candidate_blocks(reader, &head, prefixes)?;
-        let blocks = if may_match.contains(&true) {
-            store.load_block_index(reader, chunk.index)?
-        } else {
-            Arc::default()
-        };
-        Ok(StepOutput::Blocks(
-            blocks.iter().zip(may_match).filter(|(_, may)| *may).map(|(block, _)| block.clone()).collect(),
-        ))
+        let mut lookups = index_lookups(request, head.term_version);
+        lookups.truncate(MAX_INDEX_LOOKUPS);
+        let may_match = index::find_candidate_blocks(reader, &head, &lookups)?;
+        let is_outdated = has_terms && head.term_version == TermVersion::V1;
+        let (mut candidates, mut unlisted) = (Vec::new(), Vec::new());
+        if is_outdated || may_match.contains(&true) {
+            for (block, may_match) in store.load_block_index(reader, chunk.index)?.iter().zip(may_match) {
+                if may_match {
+                    candidates.push(block.clone());
+                } else if is_outdated {
+                    unlisted.push(block.clone());
+                }
+            }
+        }
+        Ok(StepOutput::Blocks { candidates, unlisted })
     }
 }
 
@@ -152,7 +176,8 @@ struct SearchRun<'a> {
     search: &'a Search,
     scopes: BTreeMap<ConversationPartId, &'a SearchScope<'a>>,
     pattern: Pattern<'a>,
-    prefixes: Vec<String>,
+    /// The number of queued blocks that count against [`MAX_UNLISTED_BLOCKS`].
+    unlisted_block_count: usize,
     /// Queue of pending reads, in search order. The key is the first timestamp that a read may match, with
     /// the insertion order as a tie-breaker.
     steps: BTreeMap<(TimeRank, usize), SearchStep>,
@@ -167,14 +192,13 @@ struct SearchRun<'a> {
 impl<'a> SearchRun<'a> {
     fn new(store: &'a SegmentStore, search: &'a Search, scopes: &'a [SearchScope<'a>]) -> Self {
         let pattern = Pattern::new(&search.request);
-        let prefixes = pattern.prefixes().into_iter().take(MAX_INDEX_LOOKUPS).collect();
         let scopes = scopes.iter().map(|scope| (scope.id(), scope)).collect();
         Self {
             store,
             search,
             scopes,
             pattern,
-            prefixes,
+            unlisted_block_count: 0,
             steps: BTreeMap::new(),
             added_step_count: 0,
             first_skipped_in_memory: None,
@@ -190,7 +214,7 @@ impl<'a> SearchRun<'a> {
 
     /// Adds `record` to the results if it matches the search, and returns whether it matches.
     fn collect_if_match(&mut self, part: ConversationPartId, record: &Record) -> bool {
-        let is_match = record.message().is_some_and(|(_, message)| self.pattern.matches(message));
+        let is_match = self.pattern.matches(record);
         if is_match {
             let sort_key = (self.to_rank(record.event.time_ms), part.0, self.to_rank(record.at.0));
             self.found.insert(sort_key, ((part.0, part.1.in_lane(Lane::Main)), record.clone()));
@@ -265,9 +289,9 @@ impl<'a> SearchRun<'a> {
     fn run_next_steps(&mut self, run_concurrently: ConcurrentRunner) -> Result<(), HistoryError> {
         let steps = std::iter::from_fn(|| self.steps.pop_first()).take(MAX_CONCURRENT_READS);
         let steps: Vec<_> = steps.map(|(_, step)| (step, OnceLock::new())).collect();
-        let (store, prefixes) = (self.store, &self.prefixes);
+        let (store, request) = (self.store, &self.search.request);
         let reads: Vec<_> =
-            steps.iter().map(|(step, read)| move || _ = read.set(step.read(store, prefixes))).collect();
+            steps.iter().map(|(step, read)| move || _ = read.set(step.read(store, request))).collect();
         run_concurrently(&reads.iter().map(|read| read as _).collect::<Vec<_>>());
         for (SearchStep { chunk, .. }, read) in steps {
             match read
@@ -276,17 +300,24 @@ impl<'a> SearchRun<'a> {
                 .map_err(|error| chunk.handle_read_failure(store, error))?
             {
                 StepOutput::Rows(rows) => self.search_rows(&chunk, rows),
-                StepOutput::Blocks(blocks) => {
-                    for Block { slice, extent } in blocks {
-                        self.queue_step(
-                            SearchStep { chunk: Arc::clone(&chunk), block: Some(slice) },
-                            &extent,
-                        );
+                StepOutput::Blocks { candidates, unlisted } => {
+                    self.queue_blocks(&chunk, candidates);
+                    if self.unlisted_block_count < MAX_UNLISTED_BLOCKS {
+                        self.unlisted_block_count += self.queue_blocks(&chunk, unlisted);
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    /// Queues a read for each of the `blocks` that is within the scope of the search, and returns their number.
+    fn queue_blocks(&mut self, chunk: &Arc<CandidateChunk>, blocks: Vec<Block>) -> usize {
+        let previous_count = self.steps.len();
+        for Block { slice, extent } in blocks {
+            self.queue_step(SearchStep { chunk: Arc::clone(chunk), block: Some(slice) }, &extent);
+        }
+        self.steps.len() - previous_count
     }
 
     fn search_rows(&mut self, chunk: &CandidateChunk, rows: Vec<Row>) {

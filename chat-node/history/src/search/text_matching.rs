@@ -1,11 +1,22 @@
-//! Text normalization, tokenization and phrase matching for search.
+//! Tokenization and phrase matching for search.
 //!
-//! Stored indexes contain the terms that this module produces. Changing those terms requires a new segment
-//! format.
+//! Stored indexes contain the terms that this module produces. Changing those terms requires a new
+//! [`TermVersion`].
 
-use chat_protocol::{casemap, name::nick_of, search::SearchRequest};
-use chat_state::command::Message;
-use unicode_normalization::{UnicodeNormalization, char::is_combining_mark};
+use std::cmp::Reverse;
+
+use chat_protocol::{
+    casemap,
+    name::nick_of,
+    search::{Phrase, SearchRequest},
+};
+use chat_state::{channels::history::Record, command::Message};
+use unicode_normalization::char::is_combining_mark;
+
+use super::folding::{TermVersion, normalize};
+
+/// The prefix of the term for a referenced msgid. It never occurs in normalized text.
+const REFERENCE_PREFIX: char = '\x02';
 
 /// The prefix that distinguishes a sender's name from a word in the index. It never occurs in normalized
 /// text.
@@ -42,68 +53,6 @@ fn classify_char(char: char) -> CharClass {
 /// Returns whether a byte of normalized text is an ASCII character of the class [`CharClass::Letter`].
 fn is_ascii_word_byte(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
-}
-
-/// Returns whether search ignores `char`. This applies to optional diacritics and to invisible characters.
-fn is_ignored(char: char) -> bool {
-    matches!(
-        char,
-        // Accents; Hebrew vowel points; Arabic vowel marks and tatweel; soft hyphen, joiners and directional
-        // marks; variation selectors.
-        '\u{300}'..='\u{36f}'
-            | '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}' | '\u{5c2}' | '\u{5c7}'
-            | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{640}'
-            | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-            | '\u{fe00}'..='\u{fe0f}'
-    )
-}
-
-/// Normalizes `text` for comparison by folding case and removing accents and IRC formatting. Overwrites `out`
-/// with the result.
-pub(super) fn normalize(text: &str, out: &mut String) {
-    out.clear();
-    // Fast path for printable ASCII. Unlike `all`, `fold` has no early exit, so the compiler vectorizes it.
-    if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
-        out.push_str(text);
-        return out.make_ascii_lowercase();
-    }
-    let letters =
-        strip_formatting(text).nfkd().flat_map(char::to_lowercase).filter(|char| !is_ignored(*char));
-    for char in letters.nfc() {
-        match char {
-            'ß' => out.push_str("ss"),
-            'ς' => out.push('σ'),
-            'ı' => out.push('i'),
-            '’' => out.push('\''),
-            _ => out.push(char),
-        }
-    }
-}
-
-/// Returns the characters of `text` without IRC formatting codes. Line breaks and tabs become spaces.
-fn strip_formatting(text: &str) -> impl Iterator<Item = char> {
-    let mut rest = text.strip_prefix("\x01ACTION ").unwrap_or(text).chars();
-    std::iter::from_fn(move || {
-        loop {
-            match rest.next()? {
-                '\n' | '\t' => return Some(' '),
-                '\x03' => rest = skip_colour_arguments(rest.as_str(), 2, u8::is_ascii_digit).chars(),
-                '\x04' => rest = skip_colour_arguments(rest.as_str(), 6, u8::is_ascii_hexdigit).chars(),
-                char if char.is_control() => {}
-                char => return Some(char),
-            }
-        }
-    })
-}
-
-/// Skips the `FOREGROUND[,BACKGROUND]` arguments of an IRC colour code, and returns the remaining text.
-fn skip_colour_arguments(text: &str, max_digits: usize, is_digit: fn(&u8) -> bool) -> &str {
-    let digits = |text: &str| text.bytes().take(max_digits).take_while(is_digit).count();
-    let rest = &text[digits(text)..];
-    match rest.strip_prefix(',') {
-        Some(second) if rest.len() < text.len() && digits(second) > 0 => &second[digits(second)..],
-        _ => rest,
-    }
 }
 
 /// Splits normalized text into index terms, and calls `emit` for each term.
@@ -144,60 +93,124 @@ pub(super) fn sender_term(name: &str) -> String {
     format!("{SENDER_PREFIX}{}", casemap::fold(name))
 }
 
-/// The phrases and the optional sender that a message must match.
+/// Returns the term under which the reactions, redactions and corrections of a message are indexed. The terms of
+/// a shard sort by position, and have the maximum length of a term.
+pub(super) fn reference_term(shard: u32, position: u64) -> String {
+    format!("{REFERENCE_PREFIX}{:03x}{:012x}", shard.min(0xfff), position.min(0xffff_ffff_ffff))
+}
+
+/// The index terms from `first` through all terms that start with `last_prefix`.
+pub(super) struct TermRange {
+    pub(super) first: String,
+    pub(super) last_prefix: String,
+}
+
+/// A condition that the word index can check: a message must have a term in one of the ranges.
+pub(super) type Lookup = Vec<TermRange>;
+
+/// Returns the conditions that every match of `request` meets in an index with terms of `version`.
+///
+/// The longest prefixes come first, because they are likely to be the most selective.
+pub(super) fn index_lookups(request: &SearchRequest, version: TermVersion) -> Vec<Lookup> {
+    if !request.refers_to.is_empty() {
+        let ranges = request.refers_to.iter().map(|range| TermRange {
+            first: reference_term(range.shard, *range.positions.start()),
+            last_prefix: reference_term(range.shard, *range.positions.end()),
+        });
+        return vec![ranges.collect()];
+    }
+    let mut prefixes: Vec<String> = request.from.as_deref().map(sender_term).into_iter().collect();
+    for phrase in &request.phrases {
+        let text = normalize_phrase(&phrase.text, version);
+        // The major version may be indexed as the end of a word, such as `v1`.
+        for_each_term(strip_major_version(&text).unwrap_or(&text), |term| prefixes.push(term.to_owned()));
+    }
+    prefixes.sort();
+    prefixes.dedup();
+    prefixes.sort_by_key(|prefix| Reverse(prefix.len()));
+    prefixes
+        .into_iter()
+        .map(|prefix| vec![TermRange { first: prefix.clone(), last_prefix: prefix }])
+        .collect()
+}
+
+/// Decides whether a message matches a search request.
 pub(super) struct Pattern<'a> {
-    phrases: Vec<String>,
-    from: Option<&'a str>,
+    request: &'a SearchRequest,
+    /// The normalized phrases, without the phrases that consist of ignored characters.
+    phrases: Vec<Phrase>,
     /// A reusable buffer for the normalized text of the message being matched.
     text_buffer: String,
 }
 
 impl<'a> Pattern<'a> {
     pub(super) fn new(request: &'a SearchRequest) -> Self {
-        let folded = |phrase: &String| {
-            let mut folded = String::new();
-            normalize(phrase, &mut folded);
-            folded
-        };
-        let phrases = request.phrases.iter().map(folded).collect();
-        Self { phrases, from: request.from.as_deref(), text_buffer: String::new() }
+        let normalized =
+            |phrase: &Phrase| Phrase { text: normalize_phrase(&phrase.text, TermVersion::V2), ..*phrase };
+        let phrases =
+            request.phrases.iter().map(normalized).filter(|phrase| !phrase.text.is_empty()).collect();
+        Self { request, phrases, text_buffer: String::new() }
     }
 
-    /// Returns the prefixes to look up in the search index. A message can only match if each prefix starts
-    /// one of its indexed terms.
-    ///
-    /// The longest prefixes come first, because they are likely to be the most selective.
-    pub(super) fn prefixes(&self) -> Vec<String> {
-        let mut prefixes: Vec<String> = self.from.map(sender_term).into_iter().collect();
-        self.phrases.iter().for_each(|phrase| for_each_term(phrase, |term| prefixes.push(term.to_owned())));
-        prefixes.sort_by(|one, other| other.len().cmp(&one.len()).then(one.cmp(other)));
-        prefixes.dedup();
-        prefixes
-    }
-
-    pub(super) fn matches(&mut self, message: &Message) -> bool {
-        if self
-            .from
-            .is_some_and(|from| !sender_names(message).any(|sender| casemap::eq_ignore_case(sender, from)))
-        {
-            return false;
+    pub(super) fn matches(&mut self, record: &Record) -> bool {
+        let SearchRequest { refers_to, from, .. } = self.request;
+        if !refers_to.is_empty() {
+            return record
+                .referenced_msgids()
+                .any(|msgid| refers_to.iter().any(|range| range.contains(msgid)));
         }
-        normalize(&message.text, &mut self.text_buffer);
+        let Some((_, message)) = record.message() else { return false };
+        let is_sender = |name| sender_names(message).any(|sender| casemap::eq_ignore_case(sender, name));
+        from.as_deref().is_none_or(is_sender) && self.matches_text(&message.text)
+    }
+
+    fn matches_text(&mut self, text: &str) -> bool {
+        if self.phrases.is_empty() {
+            return self.request.phrases.is_empty();
+        }
+        normalize(text, TermVersion::V2, &mut self.text_buffer);
+        collapse_spaces(&mut self.text_buffer);
         self.phrases.iter().all(|phrase| contains_phrase(&self.text_buffer, phrase))
     }
 }
 
-/// Returns whether `text` contains `phrase`, ignoring occurrences that start in the middle of a word.
-fn contains_phrase(text: &str, phrase: &str) -> bool {
-    let Some(first) = phrase.chars().next() else { return false };
+fn normalize_phrase(text: &str, version: TermVersion) -> String {
+    let mut normalized = String::new();
+    normalize(text, version, &mut normalized);
+    collapse_spaces(&mut normalized);
+    normalized.trim().to_owned()
+}
+
+fn collapse_spaces(text: &mut String) {
+    if text.contains("  ") {
+        *text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    }
+}
+
+/// If `phrase` starts with a version number such as `1.2`, returns the text after the first dot.
+fn strip_major_version(phrase: &str) -> Option<&str> {
+    let is_digit = |char: char| char.is_ascii_digit();
+    let rest = phrase.strip_prefix(is_digit)?.trim_start_matches(is_digit).strip_prefix('.')?;
+    rest.starts_with(is_digit).then_some(rest)
+}
+
+/// Returns whether `text` contains `phrase` at the start of a word. A version number may also follow a letter,
+/// as in `v1.2`.
+fn contains_phrase(text: &str, Phrase { text: phrase, is_prefix }: &Phrase) -> bool {
     let is_letter = |char| classify_char(char) == CharClass::Letter;
+    let is_version = strip_major_version(phrase).is_some();
+    let joins_start = |char: char| if is_version { char.is_ascii_digit() } else { is_letter(char) };
     let mut from = 0;
     while let Some(at) = text[from..].find(phrase).map(|at| from + at) {
-        if !is_letter(first) || !text[..at].chars().next_back().is_some_and(is_letter) {
+        let starts_mid_word = phrase.starts_with(is_letter) && text[..at].ends_with(joins_start);
+        let ends_mid_word = phrase.ends_with(is_letter) && text[at + phrase.len()..].starts_with(is_letter);
+        if !starts_mid_word && (*is_prefix || !ends_mid_word) {
             return true;
         }
-        // Skip the rest of this word, since no match can start there.
-        from = text[at..].find(|char| !is_letter(char)).map_or(text.len(), |end| at + end);
+        // Skip the rest of this word and the character after it, since no match can start there.
+        let mut rest = text[at..].trim_start_matches(joins_start).chars();
+        rest.next();
+        from = text.len() - rest.as_str().len();
     }
     false
 }
@@ -209,17 +222,17 @@ mod tests {
     /// Returns whether `text` contains `phrase`. If it does, also asserts that the search index would return
     /// `text` for this phrase.
     fn phrase_matches(text: &str, phrase: &str) -> bool {
-        let (mut folded, mut wanted) = (String::new(), String::new());
-        normalize(text, &mut folded);
-        normalize(phrase, &mut wanted);
-        let (is_found, mut indexed) = (contains_phrase(&folded, &wanted), Vec::new());
-        for_each_term(&folded, |term| indexed.push(term.to_owned()));
-        for_each_term(&wanted, |prefix| {
+        let phrases = vec![Phrase { text: phrase.to_owned(), is_prefix: true }];
+        let request = SearchRequest { phrases, ..SearchRequest::default() };
+        let is_found = Pattern::new(&request).matches_text(text);
+        let mut indexed = Vec::new();
+        for_each_term(&normalize_phrase(text, TermVersion::V2), |term| indexed.push(term.to_owned()));
+        for TermRange { first, .. } in index_lookups(&request, TermVersion::V2).iter().flatten() {
             assert!(
-                !is_found || indexed.iter().any(|term| term.starts_with(prefix)),
-                "{prefix} in {indexed:?}"
+                !is_found || indexed.iter().any(|term| term.starts_with(first)),
+                "{first} in {indexed:?}"
             );
-        });
+        }
         is_found
     }
 
@@ -237,6 +250,8 @@ mod tests {
             ("see https://example.org/a_b", "example.org/a"),
             ("xa a a", "a a"),
             ("x -> y", "->"),
+            ("11.2v1.2", "1.2"),
+            ("\x1b[3\r1mERROR", "error"),
             ("Café in der STRASSE", "cafe in der straße"),
             ("cafe\u{301}", "CAFÉ"),
             ("it’s ＦＵＬＬ", "it's full"),

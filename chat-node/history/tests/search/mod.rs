@@ -111,6 +111,32 @@ fn every_search_matches_the_list_of_sent_messages() {
 }
 
 #[test]
+fn the_index_finds_folded_words_and_references() {
+    let (mut team, mut node) = (TestRoom::new(), indexing_node());
+    let (user, channel) = (team.users[0], team.channels[0]);
+    let cases = [
+        ("Łódź", "", "text=lodz"),
+        ("Soren", "", "text=Søren"),
+        ("\x1b[31mERROR", "", "text=error"),
+        ("v97.98.99", "", "text=97.98.99"),
+        ("first", "+chatroom.dev/replaces=1.0-3,1.0-16", "chatroom.dev/refers-to=1.0-9..1.0-16"),
+        ("second", "+chatroom.dev/replaces=1.0-17", "chatroom.dev/refers-to=2.0-16,1.0-17..1.0-300"),
+    ];
+    for (text, tags, _) in cases {
+        team.send_messages(50);
+        let mut message = team.room.message(user, MessageKind::Privmsg, text, None);
+        Arc::make_mut(&mut message).tags = tags.to_owned();
+        let target = Target::Channel { channel, min_rank: None };
+        expect_event(team.room.request(user, SHARD, ChannelCommand::Message { target, message }));
+    }
+    assert!(team.snapshot_and_compact(&mut node, 0));
+    assert!(node.store.catalog(SHARD).segments[0].chunks[0].word_index.is_some());
+    for (text, _, attributes) in cases {
+        assert_eq!(team.search(&node, attributes).expect("read"), [text]);
+    }
+}
+
+#[test]
 fn a_search_that_times_out_in_memory_reports_where_to_continue() {
     let (mut team, node) = (TestRoom::new(), Node::new());
     team.send_messages(50);

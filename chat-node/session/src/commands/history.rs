@@ -18,12 +18,8 @@ use chat_state::{
 };
 
 use crate::{
-    commands::history_reply::MAX_PLAYBACK_MESSAGES,
-    connection::history_read::{HistoryReply, Keep},
-    limits::MAX_HISTORY_MESSAGES,
-    replicas::Replicas,
-    request::Request,
-    worker::Worker,
+    commands::history_reply::MAX_PLAYBACK_MESSAGES, connection::history_read::HistoryReply,
+    limits::MAX_HISTORY_MESSAGES, replicas::Replicas, request::Request, worker::Worker,
 };
 
 /// Maximum number of messages read from a direct conversation to find the messages that a user missed while
@@ -61,21 +57,14 @@ impl Request<'_> {
             return;
         };
         match self.worker.replicas.resolve_page(&conversation, &request) {
-            Ok((page, limit, keep)) => {
+            Ok((range, limit)) => {
                 let (name, context) = (conversation.name.to_owned(), [subcommand, target].map(str::to_owned));
-                let has = |capability| {
-                    self.connection().has(Capability::EventPlayback) && self.connection().has(capability)
-                };
-                let events = RecordFilter {
-                    reactions: has(Capability::MessageTags),
-                    redactions: has(Capability::Redaction),
-                };
                 let query = self
                     .worker
                     .replicas
-                    .history_query(conversation.parts, page, limit as usize)
-                    .with_filter(events);
-                self.read_history(vec![query], HistoryReply::Page { name, keep, context });
+                    .history_query(conversation.parts, range, limit as usize)
+                    .with_uncounted_events(self.history_filter());
+                self.read_history(vec![query], HistoryReply::Page { name, range, context });
             }
             Err(Selector::Message(msgid)) => {
                 let text = "This msgid has no position in this conversation; use a timestamp";
@@ -83,6 +72,15 @@ impl Request<'_> {
                 self.fail("CHATHISTORY", "MESSAGE_ERROR", &context, text);
             }
             Err(Selector::Time(_)) => unreachable!("every time has a position in every conversation"),
+        }
+    }
+
+    /// Returns the kinds of stored records that the client's capabilities allow.
+    pub(super) fn history_filter(&self) -> RecordFilter {
+        let connection = self.connection();
+        RecordFilter {
+            reactions: connection.has(Capability::EventPlayback) && connection.has(Capability::MessageTags),
+            redactions: connection.has(Capability::Redaction),
         }
     }
 
@@ -204,32 +202,26 @@ impl Replicas {
         is_known.then_some((shard.shard(), position))
     }
 
-    /// Translates a CHATHISTORY request into the range to read, the message limit, and which messages to keep
-    /// if the reply must be truncated.
+    /// Translates a CHATHISTORY request into the range to read and the message limit.
     ///
     /// If a msgid does not belong to this conversation, returns its selector as the error.
     fn resolve_page(
         &self,
         conversation: &ReadableConversation<'_>,
         request: &HistoryRequest<'_>,
-    ) -> Result<(PageRange, u32, Keep), Selector> {
+    ) -> Result<(PageRange, u32), Selector> {
         let resolve = |selector: Selector| self.resolve_anchor(conversation, selector).ok_or(selector);
         Ok(match *request {
-            HistoryRequest::Before { at, limit, .. } => {
-                (PageRange::Before(resolve(at)?), limit, Keep::Newest)
-            }
-            HistoryRequest::After { at, limit, .. } => (PageRange::After(resolve(at)?), limit, Keep::Oldest),
+            HistoryRequest::Before { at, limit, .. } => (PageRange::Before(resolve(at)?), limit),
+            HistoryRequest::After { at, limit, .. } => (PageRange::After(resolve(at)?), limit),
             HistoryRequest::Latest { after, limit, .. } => {
-                (PageRange::Latest(after.map(resolve).transpose()?), limit, Keep::Newest)
+                (PageRange::Latest(after.map(resolve).transpose()?), limit)
             }
-            HistoryRequest::Around { at, limit, .. } => {
-                (PageRange::Around(resolve(at)?), limit, Keep::Middle)
-            }
+            HistoryRequest::Around { at, limit, .. } => (PageRange::Around(resolve(at)?), limit),
             HistoryRequest::Between { from, to, limit, .. } => {
-                let keep = if is_backwards(from, to) { Keep::Newest } else { Keep::Oldest };
-                (PageRange::Between(resolve(from)?, resolve(to)?), limit, keep)
+                (PageRange::Between(resolve(from)?, resolve(to)?), limit)
             }
-            HistoryRequest::Targets { .. } => (PageRange::Latest(None), 0, Keep::Oldest),
+            HistoryRequest::Targets { .. } => (PageRange::Latest(None), 0),
         })
     }
 
@@ -253,16 +245,5 @@ impl Replicas {
             let shard = self.shard(id.shard);
             Some((&*shard.channel(id)?.name, shard.history_for(id, user)?))
         })
-    }
-}
-
-/// Returns whether a `CHATHISTORY BETWEEN` range runs from newer to older.
-///
-/// Returns `false` if a timestamp is paired with a msgid, since the two cannot be compared.
-fn is_backwards(from: Selector, to: Selector) -> bool {
-    match (from, to) {
-        (Selector::Time(from), Selector::Time(to)) => from > to,
-        (Selector::Message(from), Selector::Message(to)) => from.position > to.position,
-        _ => false,
     }
 }

@@ -1,6 +1,6 @@
 //! Sends history to clients: immediately if it is in memory, otherwise after a background job has read it.
 
-use std::{collections::VecDeque, ops::Range};
+use std::ops::Range;
 
 use chat_protocol::{Capability, LineWriter, UnixMillis, wire_sizes::MAX_BODY_BYTES};
 use chat_state::{
@@ -29,7 +29,7 @@ use crate::{
 const BATCH_REFERENCE: &str = "history";
 
 /// Message tag that marks a history batch as incomplete, meaning that more messages are available.
-const MORE_TAG: &str = "chatroom.dev/more";
+pub(super) const MORE_TAG: &str = "chatroom.dev/more";
 
 pub(super) const OUTPUT_FULL_MESSAGE: &str = "Too much output is already waiting for you, please try again";
 
@@ -110,20 +110,11 @@ impl<Who> Request<'_, Who> {
 
     fn send_history(&mut self, reply: HistoryReply, found: Vec<QueryResult>) {
         match reply {
-            HistoryReply::Page { name, keep, context } => {
+            HistoryReply::Page { name, range, context } => {
                 let records = found.into_iter().next().unwrap_or(Ok(Vec::new()));
-                let page = |records: Vec<Record>| {
-                    let named: Vec<_> = records.iter().map(|record| (&*name, record)).collect();
-                    let lines = self
-                        .encode_history(&named, keep, false)
-                        .ok_or_else(|| OUTPUT_FULL_MESSAGE.to_owned())?;
-                    Ok(((lines.included.len() < records.len()).then_some(""), lines.bytes))
-                };
-                match records.and_then(page) {
-                    Ok((more, lines)) => self.send_history_batch("chathistory", Some(&name), more, &lines),
-                    Err(text) => {
-                        self.fail("CHATHISTORY", "MESSAGE_ERROR", &[&context[0], &context[1]], &text);
-                    }
+                if let Err(text) = records.and_then(|records| self.send_history_page(&name, range, &records))
+                {
+                    self.fail("CHATHISTORY", "MESSAGE_ERROR", &[&context[0], &context[1]], &text);
                 }
             }
             HistoryReply::Targets { mut known, asked, from_ms, to_ms, limit } => {
@@ -176,7 +167,7 @@ impl<Who> Request<'_, Who> {
                 .param(&UnixMillis(at_ms).to_string())
                 .finish();
         }
-        self.send_history_batch("draft/chathistory-targets", None, None, &lines);
+        self.send_history_batch("draft/chathistory-targets", None, &[], &lines);
     }
 
     fn send_missed_messages(&mut self, name: &str, mut records: Vec<Record>, recipient: UserId) {
@@ -190,7 +181,7 @@ impl<Who> Request<'_, Who> {
         if let Some(lines) =
             self.encode_history(&named, Keep::Newest, false).filter(|lines| !lines.bytes.is_empty())
         {
-            self.send_history_batch("chathistory", Some(name), None, &lines.bytes);
+            self.send_history_batch("chathistory", Some(name), &[], &lines.bytes);
         }
     }
 
@@ -206,32 +197,35 @@ impl<Who> Request<'_, Who> {
         keep: Keep,
         tag_conversation: bool,
     ) -> Option<EncodedHistory> {
-        let first = match keep {
-            Keep::Oldest => 0,
-            Keep::Newest => records.len(),
-            Keep::Middle => records.len() / 2,
-        };
-        let (mut included, mut lines, mut capacity) = (first..first, VecDeque::new(), self.reply_capacity());
-        while included.len() < records.len() {
-            let is_later =
-                included.start == 0 || (included.end < records.len() && included.len().is_multiple_of(2));
-            let (name, record) = records[if is_later { included.end } else { included.start - 1 }];
+        let mut lines = Vec::new();
+        let mut capacity = self.reply_capacity();
+        for count in 0..records.len() {
+            let (name, record) = match keep {
+                Keep::Oldest => records[count],
+                Keep::Newest => records[records.len() - 1 - count],
+            };
             let line = self.encode_history_record(name, record, tag_conversation);
             let Some(left) = capacity.checked_sub(line.len()) else { break };
             capacity = left;
-            if is_later {
-                lines.push_back(line);
-                included.end += 1;
-            } else {
-                lines.push_front(line);
-                included.start -= 1;
-            }
+            lines.push(line);
         }
+        let included = match keep {
+            Keep::Oldest => 0..lines.len(),
+            Keep::Newest => {
+                lines.reverse();
+                records.len() - lines.len()..records.len()
+            }
+        };
         (records.is_empty() || !included.is_empty())
-            .then(|| EncodedHistory { bytes: lines.make_contiguous().concat(), included })
+            .then(|| EncodedHistory { bytes: lines.concat(), included })
     }
 
-    fn encode_history_record(&self, name: &str, record: &Record, tag_conversation: bool) -> Vec<u8> {
+    pub(super) fn encode_history_record(
+        &self,
+        name: &str,
+        record: &Record,
+        tag_conversation: bool,
+    ) -> Vec<u8> {
         let Some((target, message)) = record.message() else { return Vec::new() };
         let (connection, replicas, position) =
             (self.connection(), &self.worker.replicas, record.event.position);
@@ -263,25 +257,25 @@ impl<Who> Request<'_, Who> {
     /// Sends history lines in a BATCH of type `kind`, or without a batch if the client does not support
     /// batches.
     ///
-    /// The caller must already have added the `batch` tag to `lines` where needed. If set, `more` is sent in
-    /// the [`MORE_TAG`] tag to signal that more messages are available.
+    /// The caller must already have added the `batch` tag to `lines` where needed. `tags` are the keys and
+    /// values of the tags on the opening line.
     pub(super) fn send_history_batch(
         &mut self,
         kind: &str,
         target: Option<&str>,
-        more: Option<&str>,
+        tags: &[(&str, &str)],
         lines: &[u8],
     ) {
         self.worker.charge_address(self.id, lines.len());
-        let more = more.filter(|_| self.connection().has(Capability::MessageTags));
+        let tags = if self.connection().has(Capability::MessageTags) { tags } else { &[] };
         let batch = self.connection().has(Capability::Batch);
         if let Some(label) = self.label.filter(|_| batch) {
             self.connection_mut().labels.set_own_batch(label);
         }
         self.reply(|server, out| {
             if batch {
-                LineWriter::begin(out)
-                    .tag_if_some(MORE_TAG, more)
+                tags.iter()
+                    .fold(LineWriter::begin(out), |line, (key, value)| line.tag(key, value))
                     .command(server, "BATCH")
                     .params([&*format!("+{BATCH_REFERENCE}"), kind].into_iter().chain(target))
                     .finish();

@@ -10,7 +10,7 @@
 //! - Channels: `channel.rs`, `mode.rs`, `kick.rs`, `invite.rs`, `list.rs`, `channel_service.rs` (ChanServ),
 //!   `channel_info.rs`.
 //! - Messages: `message.rs`, `multiline.rs`, `redact.rs`.
-//! - History: `history.rs`, `history_reply.rs`, `search.rs`, `read_marker.rs`.
+//! - History: `history.rs`, `history_page.rs`, `history_reply.rs`, `search.rs`, `read_marker.rs`.
 //! - Users: `users.rs` (WHOIS), `who.rs`, `monitor.rs`, `preferences.rs`, `account.rs` (NickServ),
 //!   `session.rs` (NICK, QUIT).
 //! - The server: `server.rs` (MOTD), `server_operator.rs`.
@@ -20,6 +20,7 @@ mod channel;
 mod channel_info;
 mod channel_service;
 mod history;
+mod history_page;
 mod history_reply;
 pub(crate) mod input;
 mod invite;

@@ -13,7 +13,7 @@ use chat_state::{
 };
 
 use crate::{
-    commands::history_reply::OUTPUT_FULL_MESSAGE,
+    commands::history_reply::{MORE_TAG, OUTPUT_FULL_MESSAGE},
     connection::{history_read::Keep, pending_commands::ReplyTarget},
     replicas::Replicas,
     request::Request,
@@ -58,6 +58,8 @@ impl Request<'_> {
                 "There is no such conversation, or you are not in it",
             );
         };
+        // Clients look up references for every page of old history, so such a search costs as much as a page.
+        let cost = if request.refers_to.is_empty() { SEARCH_COST_IN_COMMANDS } else { 1 };
         let search =
             Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
         self.worker.outbox.last_history_job += 1;
@@ -69,7 +71,7 @@ impl Request<'_> {
         let (started_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
         let label = label.and_then(|label| connection.labels.postpone(label));
         connection.search = Some(Box::new(RunningSearch { job_id, started_ms, label, target, direction }));
-        connection.bucket.charge(SEARCH_COST_IN_COMMANDS - 1);
+        connection.bucket.charge(cost - 1);
     }
 
     fn send_matches(
@@ -87,7 +89,9 @@ impl Request<'_> {
         let named = records.iter().filter_map(|(id, record)| {
             parts.get(id).filter(|(_, part)| part.retains(&record.stamp())).map(|(name, _)| (*name, record))
         });
-        let named: Vec<_> = named.collect();
+        let filter = self.history_filter();
+        let named: Vec<_> =
+            named.filter(|(_, record)| record.kind().is_some_and(|kind| filter.includes(kind))).collect();
         let is_forward = search.direction == Direction::Forward;
         let keep = if is_forward { Keep::Oldest } else { Keep::Newest };
         let lines = self.encode_history(&named, keep, true).ok_or(OUTPUT_FULL_MESSAGE)?;
@@ -95,7 +99,8 @@ impl Request<'_> {
             if is_forward { named.get(lines.included.end) } else { named[..lines.included.start].last() };
         let next_ms = left_out.map(|(_, record)| record.event.time_ms).or(*next_ms);
         let more = next_ms.map(|next_ms| UnixMillis(next_ms).to_string());
-        self.send_history_batch(Capability::Search.name(), None, more.as_deref(), &lines.bytes);
+        let tag = more.as_deref().map(|time| (MORE_TAG, time));
+        self.send_history_batch(Capability::Search.name(), None, tag.as_slice(), &lines.bytes);
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Replies that are waiting for history to be read from a disk or store.
 
-use chat_state::ids::UserId;
+use chat_state::{channels::history::PageRange, ids::UserId};
 
 /// A history read in progress. Until it finishes, the connection runs no further commands and later output is
 /// held back.
@@ -18,7 +18,7 @@ pub(crate) struct PendingHistoryRead {
 pub(crate) enum HistoryReply {
     /// One page of a conversation's history. If the read fails, the FAIL reply includes the parameters in
     /// `context`.
-    Page { name: String, keep: Keep, context: [String; 2] },
+    Page { name: String, range: PageRange, context: [String; 2] },
     /// A CHATHISTORY TARGETS reply, which lists conversations with the time of their last message. `known`
     /// holds the times that are already known. `asked` lists the channels whose last message is being read.
     Targets { known: Vec<(u64, String)>, asked: Vec<String>, from_ms: u64, to_ms: u64, limit: usize },
@@ -30,10 +30,9 @@ pub(crate) enum HistoryReply {
     RedactLookup,
 }
 
-/// Which messages of a history page to keep if the whole page is too large to send.
+/// Which search results or missed messages to keep if they are too large to send together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Keep {
     Oldest,
     Newest,
-    Middle,
 }

@@ -3,11 +3,13 @@
 
 mod backlog;
 mod harness;
+mod history_pages;
 mod hooks;
 mod low_memory;
 mod rate_limits;
 mod released;
 mod rights;
+mod search;
 mod sign_in_limits;
 mod stored_data;
 mod transcripts;

@@ -189,6 +189,8 @@ fn check_search(desk: &mut ResumableClient) {
         for number in [0, ALERTS_PER_DAY / 2, ALERTS_PER_DAY - 1] {
             assert_eq!(texts_with(&format!("text=host{day}x{number}y")), [alert(day, number)]);
         }
+        // The rules of the word indexes in release 0.4 do not fold this letter.
+        assert_eq!(texts_with(&format!("text=høst{day}x0y")), [alert(day, 0)]);
         let nick = customer(day, CONVERSATIONS_PER_DAY - 1);
         assert_eq!(texts_with(&format!("text=question\\s{nick}")), [format!("question of {nick}.")]);
     }

@@ -1,7 +1,7 @@
 //! Checks that a search returns exactly the matching messages that a conversation retains.
 
 use chat_history::HistoryError;
-use chat_protocol::search::SearchRequest;
+use chat_protocol::search::{Phrase, SearchRequest};
 use chat_state::channels::{
     ChannelShard,
     history::{ConversationKey, Record, Search},
@@ -49,7 +49,8 @@ impl NodeHistory {
         // A limit selects the latest matches by time, which only equals their order if no clock has jumped.
         let is_chronological = retained.is_sorted_by_key(|record| record.event.time_ms);
         let limit = if is_chronological && rng.one_in(2) { 1 + rng.index(12) } else { UNLIMITED_RESULTS };
-        let request = SearchRequest { phrases: vec![phrase.to_owned()], limit, ..SearchRequest::default() };
+        let phrases = vec![Phrase { text: phrase.to_owned(), is_prefix: true }];
+        let request = SearchRequest { phrases, limit, ..SearchRequest::default() };
         let search = Search::new(request, [vec![real_history(shard, key)]], u32::MAX);
 
         let catalog = self.store.catalog(shard.shard());

@@ -29,7 +29,7 @@ impl Run {
     pub(crate) fn read_all(&mut self) -> Result<(), Violation> {
         for device in self.readers() {
             self.read_targets(device)?;
-            self.search(device, "", &self.model.searchable(device))?;
+            self.search(device, "text=message", &self.model.searchable(device))?;
             for target in CHANNELS.into_iter().chain(NICKS) {
                 self.read(device, target, &PAGINGS)?;
             }
@@ -97,8 +97,13 @@ impl Run {
             let paged = self.page_back(device, target, *paging, expected.len());
             require(paged == expected, paging.rule, || details(&paged))?;
         }
-        let texts = expected.iter().copied().filter(|number| self.model.is_text(*number)).collect();
-        if pagings.is_empty() { Ok(()) } else { self.search(device, &format!(";in={target}"), &texts) }
+        if pagings.is_empty() {
+            return Ok(());
+        }
+        let (texts, reactions) = expected.iter().copied().partition(|number| self.model.is_text(*number));
+        self.search(device, &format!("text=message;in={target}"), &texts)?;
+        // All reactions of the model refer to this msgid.
+        self.search(device, &format!("chatroom.dev/refers-to=1.0-1;in={target}"), &reactions)
     }
 
     /// Fetches all pages of a search and checks that it finds exactly the `expected` messages.
@@ -111,8 +116,7 @@ impl Run {
         let (mut found, mut before) = (BTreeSet::new(), Some(String::new()));
         for _ in 0..=expected.len() {
             let Some(until) = before else { break };
-            let answer =
-                self.clients.ask(device, &format!("SEARCH text=message;limit=20{attributes}{until}"));
+            let answer = self.clients.ask(device, &format!("SEARCH limit=20;{attributes}{until}"));
             found.extend(message_numbers(&answer));
             before = answer
                 .iter()

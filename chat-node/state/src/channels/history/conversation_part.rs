@@ -12,6 +12,7 @@ use super::{
     ConversationKey, History, Lane, MessageStamp, Record,
     conversation_summary::MessageRun,
     packed_summaries::PackedSummaries,
+    page_quota::PageQuota,
     retention::{RetainedRange, Tombstones},
     summaries::Summaries,
 };
@@ -230,7 +231,7 @@ impl RecordFilter {
         lane != Lane::Reactions || self != Self::NONE
     }
 
-    fn includes(self, kind: MessageKind) -> bool {
+    pub fn includes(self, kind: MessageKind) -> bool {
         match kind {
             MessageKind::Privmsg | MessageKind::Notice => true,
             MessageKind::Tagmsg => self.reactions,
@@ -367,35 +368,37 @@ impl DetachedConversationPart {
         if self.stored_spans().next().is_none() {
             return Ok(self.tail.iter().filter(|record| self.is_visible(record, window)).count() as u64);
         }
-        let first = self.read_messages(window, Direction::Forward, 1, segments)?;
+        let first = self.read_messages(window, Direction::Forward, PageQuota::Records(1), segments)?;
         Ok(first.first().map_or(0, |first| self.numbers.end.saturating_sub(first.number)))
     }
 
-    /// Reads up to `limit` messages in `window`, and returns them in the order given by `direction`.
+    /// Reads the messages in `window` that fit into `quota`, and returns them in the order given by `direction`.
     pub(super) fn read_messages<S: Segments>(
         &self,
         window: &MessageWindow,
         direction: Direction,
-        limit: usize,
+        mut quota: PageQuota,
         segments: &S,
     ) -> Result<Vec<Record>, S::Error> {
         let mut found = Vec::new();
-        let in_tail = || self.tail.iter().filter(|record| self.is_visible(record, window)).cloned();
+        let mut collect = |record: &Record, quota: &mut PageQuota| {
+            if self.is_visible(record, window) && quota.admit(record) {
+                found.push(record.clone());
+            }
+            if quota.is_exhausted() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
         if direction == Direction::Backward {
-            found.extend(in_tail().rev().take(limit));
+            _ = self.tail.iter().rev().try_for_each(|record| collect(record, &mut quota));
         }
-        if found.len() < limit
+        if !quota.is_exhausted()
             && let Some(scan) = self.plan_scan(window, direction)
         {
             segments.scan(&scan, &mut |record| {
-                if scan.covers(record) && self.is_visible(record, window) {
-                    found.push(record.clone());
-                }
-                if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                if scan.covers(record) { collect(record, &mut quota) } else { ControlFlow::Continue(()) }
             })?;
         }
         if direction == Direction::Forward {
-            found.extend(in_tail().take(limit - found.len()));
+            _ = self.tail.iter().try_for_each(|record| collect(record, &mut quota));
         }
         Ok(found)
     }

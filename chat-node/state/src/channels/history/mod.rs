@@ -10,7 +10,7 @@
 //!   deletion when storage is full (`shedding.rs`). `retention.rs` decides whether a stored message is still
 //!   part of history, and `removals.rs` records which segments may contain removed text.
 //! - Reading: `query.rs` reads a page from the parts of one conversation (`conversation_part.rs`), and `search.rs` covers
-//!   many conversations.
+//!   many conversations. `page_quota.rs` decides when a page is full.
 //! - `legacy.rs`: the rules below feature level 5.
 
 mod conversation_part;
@@ -21,6 +21,7 @@ mod limits;
 mod packed_map;
 mod packed_summaries;
 mod packed_summary;
+mod page_quota;
 mod query;
 mod record;
 mod removals;
@@ -42,6 +43,7 @@ pub use self::{
         SegmentScan, Segments,
     },
     limits::TrimmedMessages,
+    page_quota::MAX_PAGE_EVENTS_PER_KIND,
     query::{Anchor, PageRange, Query},
     record::Record,
     retention::{LaneRetention, Retention},

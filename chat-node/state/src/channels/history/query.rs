@@ -3,7 +3,7 @@
 
 use std::{
     cmp::{Ordering, Reverse},
-    ops::ControlFlow,
+    ops::{ControlFlow, Range},
 };
 
 use super::{
@@ -11,6 +11,7 @@ use super::{
     Direction::{self, Backward, Forward},
     Lane, MessageWindow, Record, RecordFilter, SegmentScan, Segments,
     conversation_part::DetachedConversationPart,
+    page_quota::{PageQuota, truncate_to_texts},
 };
 use crate::ids::{Position, ShardId};
 
@@ -21,6 +22,22 @@ pub enum Anchor {
     Message { source: ShardId, position: Position },
     /// A timestamp in Unix milliseconds.
     Time(u64),
+}
+
+impl Anchor {
+    /// Returns the index of the first record of `page` that is not before the anchor. Returns `None` for a msgid
+    /// if the page has no record from the same shard.
+    fn index_in(self, page: &[Record]) -> Option<usize> {
+        match self {
+            Self::Time(time_ms) => {
+                Some(page.iter().take_while(|record| record.event.time_ms < time_ms).count())
+            }
+            Self::Message { source, position } => page
+                .iter()
+                .position(|record| record.source == source && record.event.position >= position)
+                .or_else(|| page.iter().any(|record| record.source == source).then_some(page.len())),
+        }
+    }
 }
 
 /// The range of messages that a CHATHISTORY query requests. The variants correspond to its subcommands.
@@ -39,6 +56,25 @@ pub enum PageRange {
     Only(Position),
 }
 
+impl PageRange {
+    /// Returns the index from which `page`, the result of a query for this range, was read outwards. A shortened
+    /// page must retain the records next to this index, or paging would skip them.
+    pub fn origin_in(self, page: &[Record]) -> usize {
+        match self {
+            Self::After(_) | Self::Only(_) => 0,
+            Self::Before(_) | Self::Latest(_) => page.len(),
+            Self::Around(anchor) => anchor.index_in(page).unwrap_or(page.len() / 2),
+            Self::Between(from, to) => {
+                let is_backward = match from.index_in(page) {
+                    Some(index) => index == page.len(),
+                    None => to.index_in(page).is_some_and(|index| index < page.len()),
+                };
+                if is_backward { page.len() } else { 0 }
+            }
+        }
+    }
+}
+
 /// A query for one page of a conversation. It sees the conversation as of the query's creation, and can run
 /// on any thread.
 #[derive(Clone, Debug)]
@@ -48,6 +84,8 @@ pub struct Query {
     limit: usize,
     max_messages: u64,
     events: RecordFilter,
+    /// Whether reactions and redactions are exempt from the limit.
+    counts_only_texts: bool,
 }
 
 /// The sort key for merging messages from different shards: the timestamp, the shard that stores the message,
@@ -121,13 +159,29 @@ impl Query {
         max_messages: u32,
     ) -> Self {
         let parts = parts.into_iter().flat_map(ConversationPart::detach).collect();
-        Self { parts, page, limit, max_messages: max_messages.into(), events: RecordFilter::ALL }
+        Self {
+            parts,
+            page,
+            limit,
+            max_messages: max_messages.into(),
+            events: RecordFilter::ALL,
+            counts_only_texts: false,
+        }
     }
 
     /// Restricts the query to the selected kinds of records. Excluded records do not count against the limit.
     #[must_use]
     pub fn with_filter(self, filter: RecordFilter) -> Self {
         Self { events: filter, ..self }
+    }
+
+    /// Applies the limit to texts only, and adds the selected reactions and redactions from the same period.
+    ///
+    /// Beyond [`MAX_PAGE_EVENTS_PER_KIND`](super::MAX_PAGE_EVENTS_PER_KIND), further reactions are skipped, and
+    /// further redactions end the page.
+    #[must_use]
+    pub fn with_uncounted_events(self, events: RecordFilter) -> Self {
+        Self { events, counts_only_texts: events != RecordFilter::NONE, ..self }
     }
 
     /// Runs the query on the in-memory messages. Returns `None` if older messages would have to be read from
@@ -139,8 +193,8 @@ impl Query {
     /// Runs the query and returns the messages, oldest first.
     pub fn execute<S: Segments>(&self, segments: &S) -> Result<Vec<Record>, S::Error> {
         let oldest_ms = oldest_visible_time_ms(&self.parts, self.max_messages, segments)?;
-        let reader = Reader { parts: &self.parts, segments, oldest_ms, events: self.events };
-        let limit = self.limit;
+        let Self { limit, events, counts_only_texts, .. } = *self;
+        let reader = Reader { parts: &self.parts, segments, oldest_ms, events, counts_only_texts };
         match self.page {
             PageRange::Before(at) => {
                 reader.read_page((Boundary::START, reader.resolve_anchor(at)?.before), Backward, limit)
@@ -156,9 +210,12 @@ impl Query {
                 // If there are too few messages on one side, the other side fills the limit.
                 let middle = reader.resolve_anchor(at)?.before;
                 let mut later = reader.read_page((middle, Boundary::END), Forward, limit)?;
-                let wanted = limit - later.len().min(limit - limit / 2);
+                let count = |page: &[Record]| {
+                    page.iter().filter(|record| !counts_only_texts || record.is_text()).count()
+                };
+                let wanted = limit - count(&later).min(limit - limit / 2);
                 let mut page = reader.read_page((Boundary::START, middle), Backward, wanted)?;
-                later.truncate(limit - page.len());
+                reader.truncate(&mut later, limit - count(&page), Forward);
                 page.append(&mut later);
                 Ok(page)
             }
@@ -168,7 +225,10 @@ impl Query {
                     events: self.events,
                     ..MessageWindow::ALL
                 };
-                let found = self.parts.iter().map(|part| part.read_messages(&window, Forward, 1, segments));
+                let found = self
+                    .parts
+                    .iter()
+                    .map(|part| part.read_messages(&window, Forward, PageQuota::Records(1), segments));
                 Ok(found.collect::<Result<Vec<_>, _>>()?.concat())
             }
             PageRange::Between(from, to) => {
@@ -191,6 +251,8 @@ struct Reader<'a, S> {
     /// the conversation has reached its message limit.
     oldest_ms: u64,
     events: RecordFilter,
+    /// Whether reactions and redactions are exempt from the limit.
+    counts_only_texts: bool,
 }
 
 impl<S: Segments> Reader<'_, S> {
@@ -205,19 +267,49 @@ impl<S: Segments> Reader<'_, S> {
             }
             Anchor::Message { source, position } => (source, position),
         };
-        let mut firsts = Vec::new();
+        // In parts from other shards, a msgid stands for the sort key of its message. If that message no longer
+        // exists, its neighbors take its place, so that a page may repeat messages but skips none.
+        let mut before = Boundary::END.sort_key;
+        let mut after = Boundary::START.sort_key;
         if self.parts.iter().any(|part| part.source() != source) {
-            // In parts from other shards, a msgid stands for the sort key of the first message at or after
-            // that msgid.
-            let window = MessageWindow { positions: position..Position(u64::MAX), ..MessageWindow::ALL };
-            for part in self.parts.iter().filter(|part| part.source() == source) {
-                firsts.extend(self.read_part(part, &window, Forward, 1)?);
+            let next = self.read_first(source, position..Position(u64::MAX), Forward)?;
+            before = next.as_ref().map_or(before, |(sort_key, _)| *sort_key);
+            if next.is_some_and(|(_, record)| record.event.position == position) {
+                after = before;
+            } else if let Some((sort_key, _)) = self.read_first(source, Position(0)..position, Backward)? {
+                after = sort_key;
             }
         }
-        let first = firsts.iter().min_by_key(|(_, record)| record.event.position);
-        let sort_key = first.map_or(Boundary::END.sort_key, |(place, _)| *place);
-        let cut = |position| Boundary { sort_key, msgid: Some((source, position)) };
-        Ok(AnchorBoundaries { before: cut(position), after: cut(Position(position.0.saturating_add(1))) })
+        let next_position = Position(position.0.saturating_add(1));
+        Ok(AnchorBoundaries {
+            before: Boundary { sort_key: before, msgid: Some((source, position)) },
+            after: Boundary { sort_key: after, msgid: Some((source, next_position)) },
+        })
+    }
+
+    /// Reads the first record in `direction` that has one of the `positions` in the shard `source`.
+    fn read_first(
+        &self,
+        source: ShardId,
+        positions: Range<Position>,
+        direction: Direction,
+    ) -> Result<Option<(SortKey, Record)>, S::Error> {
+        let window = MessageWindow { positions, ..MessageWindow::ALL };
+        let mut firsts = Vec::new();
+        for part in self.parts.iter().filter(|part| part.source() == source) {
+            firsts.extend(self.read_part(part, &window, direction, PageQuota::Records(1))?);
+        }
+        firsts.sort_by_key(|(_, record)| record.event.position);
+        Ok(if direction == Forward { firsts.into_iter().next() } else { firsts.pop() })
+    }
+
+    /// Shortens `page`, which is in the order given by `direction`, to `limit` counted records.
+    fn truncate(&self, page: &mut Vec<Record>, limit: usize, direction: Direction) {
+        if self.counts_only_texts {
+            truncate_to_texts(page, limit, direction);
+        } else {
+            page.truncate(limit);
+        }
     }
 
     fn window(&self, (from, to): (Boundary, Boundary), part: &DetachedConversationPart) -> MessageWindow {
@@ -240,58 +332,68 @@ impl<S: Segments> Reader<'_, S> {
         limit: usize,
     ) -> Result<Vec<Record>, S::Error> {
         let mut page: Vec<(SortKey, Record)> = Vec::new();
+        let mut is_full = false;
+        let quota =
+            if self.counts_only_texts { PageQuota::for_texts(limit) } else { PageQuota::Records(limit) };
         let part_id = |lane: &DetachedConversationPart| (lane.shard, lane.key.in_lane(Lane::Main));
         for lanes in self.parts.chunk_by(|one, next| part_id(one) == part_id(next)) {
             let mut window = self.window(boundaries, &lanes[0]);
             // Once the page is full, narrow the time range. With many parts, most then need not be read.
-            if let Some(((last_ms, ..), _)) = page.last().filter(|_| page.len() == limit) {
+            if let Some(((last_ms, ..), _)) = page.last().filter(|_| is_full) {
                 let (start, end) = (window.times_ms.start, window.times_ms.end);
                 window.times_ms = match direction {
                     Forward => start..end.min(last_ms.saturating_add(1)),
                     Backward => start.max(*last_ms)..end,
                 };
             }
-            page = merge(page, self.read_lanes(lanes, window, direction, limit)?, direction);
-            page.truncate(limit);
+            page = merge(page, self.read_lanes(lanes, window, direction, quota)?, direction);
+            is_full = quota.enforce(&mut page);
         }
+        let mut page: Vec<_> = page.into_iter().map(|(_, record)| record).collect();
+        self.truncate(&mut page, limit, direction);
         if direction == Backward {
             page.reverse();
         }
-        Ok(page.into_iter().map(|(_, record)| record).collect())
+        Ok(page)
     }
 
-    /// Reads up to `limit` messages in `window` from the lanes of one part, and returns them in the order
-    /// given by `direction`.
+    /// Reads the messages in `window` that fit into `quota` from the lanes of one part, and returns them in the
+    /// order given by `direction`.
     fn read_lanes(
         &self,
         lanes: &[DetachedConversationPart],
         mut window: MessageWindow,
         direction: Direction,
-        limit: usize,
+        quota: PageQuota,
     ) -> Result<Vec<(SortKey, Record)>, S::Error> {
         let mut lanes: Vec<_> =
             lanes.iter().filter(|lane| self.events.includes_lane(lane.key.lane())).collect();
         // Read the lane with the densest recent messages first. Its page limits the range to read in the other
         // lanes, so the latest messages need no old segments.
         if direction == Backward {
-            lanes.sort_by_key(|lane| Reverse(lane.estimate_start_of_latest(limit)));
+            lanes.sort_by_key(|lane| Reverse(lane.estimate_start_of_latest(quota.remaining_texts())));
+        }
+        if self.counts_only_texts {
+            // Only texts limit the range, so the reactions are read last.
+            lanes.sort_by_key(|lane| lane.key.lane() == Lane::Reactions);
         }
         let mut page: Vec<(SortKey, Record)> = Vec::new();
+        let mut is_full = false;
         for (lane_index, lane) in lanes.into_iter().enumerate() {
-            if let Some((_, last)) = page.last().filter(|_| page.len() == limit) {
+            if let Some((_, last)) = page.last().filter(|_| is_full) {
                 match direction {
                     Forward => window.positions.end = last.at,
                     Backward => window.positions.start = last.at,
                 }
             }
-            page.extend(self.read_part(lane, &window, direction, limit)?);
+            page.extend(self.read_part(lane, &window, direction, quota)?);
             if lane_index > 0 {
                 match direction {
                     Forward => page.sort_by_key(|(_, record)| record.at),
                     Backward => page.sort_by_key(|(_, record)| Reverse(record.at)),
                 }
-                page.truncate(limit);
             }
+            is_full = quota.enforce(&mut page);
         }
         Ok(page)
     }
@@ -301,9 +403,9 @@ impl<S: Segments> Reader<'_, S> {
         part: &DetachedConversationPart,
         window: &MessageWindow,
         direction: Direction,
-        limit: usize,
+        quota: PageQuota,
     ) -> Result<Vec<(SortKey, Record)>, S::Error> {
-        let records = part.read_messages(window, direction, limit, self.segments)?.into_iter();
+        let records = part.read_messages(window, direction, quota, self.segments)?.into_iter();
         Ok(records.map(|record| ((record.event.time_ms, part.shard, record.at), record)).collect())
     }
 }

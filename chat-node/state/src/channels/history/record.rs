@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use chat_entry::conversation::MessageStamp;
+use chat_protocol::{MsgId, tags::Tags};
 
 use crate::{
-    command::{Message, Target},
+    command::{Message, MessageKind, Target},
     event::{Event, EventKind},
     ids::{Position, ShardId},
     replay_buffer::estimated_size,
@@ -34,6 +35,30 @@ impl Record {
     pub fn message(&self) -> Option<(&Target, &Message)> {
         let EventKind::Message { target, message, .. } = &self.event.kind else { return None };
         Some((target, message))
+    }
+
+    pub fn kind(&self) -> Option<MessageKind> {
+        self.message().map(|(_, message)| message.kind)
+    }
+
+    pub fn is_text(&self) -> bool {
+        self.kind().is_some_and(MessageKind::is_text)
+    }
+
+    /// Returns the msgids of the messages that this record reacts to, deletes or corrects. Only the msgid in a
+    /// redaction has been verified by the server.
+    pub fn referenced_msgids(&self) -> impl Iterator<Item = MsgId> {
+        let with_tags = self.message().filter(|(_, message)| !message.tags.is_empty());
+        let list = with_tags.and_then(|(_, message)| {
+            let value = |key| Some(Tags::from_raw(&message.tags).iter().rfind(|tag| tag.key == key)?.value);
+            match message.kind {
+                MessageKind::Privmsg | MessageKind::Notice => value("+chatroom.dev/replaces"),
+                MessageKind::Tagmsg => value("+reply").or_else(|| value("+draft/reply")),
+                // A redaction stores space-separated fields instead of tags, starting with the msgid.
+                MessageKind::Redact => message.tags.split(' ').next(),
+            }
+        });
+        list.into_iter().flat_map(|list| list.split(',')).filter_map(|msgid| msgid.parse().ok())
     }
 
     pub fn stamp(&self) -> MessageStamp {

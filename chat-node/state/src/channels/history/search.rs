@@ -30,8 +30,8 @@ pub struct Matches {
     pub next_ms: Option<u64>,
 }
 
-/// The messages to search in one lane of a shard's part of a conversation: its text messages within the requested time
-/// range.
+/// The messages to search in one lane of a shard's part of a conversation: those of the requested kinds
+/// within the requested time range.
 pub struct SearchScope<'a> {
     part: &'a DetachedConversationPart,
     window: MessageWindow,
@@ -66,18 +66,18 @@ impl Search {
 
     pub fn scopes<S: Segments>(&self, segments: &S) -> Result<Vec<SearchScope<'_>>, S::Error> {
         let Range { start, end } = self.times_ms();
+        let events = if self.request.refers_to.is_empty() { RecordFilter::NONE } else { RecordFilter::ALL };
         let mut scopes = Vec::new();
         for parts in &self.conversations {
             let start = start.max(oldest_visible_time_ms(parts, self.max_messages, segments)?);
-            let window =
-                MessageWindow { times_ms: start..end, events: RecordFilter::NONE, ..MessageWindow::ALL };
+            let window = MessageWindow { times_ms: start..end, events, ..MessageWindow::ALL };
             let scope = |part| SearchScope {
                 part,
                 window: window.clone(),
                 scan: part.plan_scan(&window, self.direction()),
             };
-            let with_text = parts.iter().filter(|part| RecordFilter::NONE.includes_lane(part.key.lane()));
-            scopes.extend(with_text.map(scope));
+            let lanes = parts.iter().filter(|part| events.includes_lane(part.key.lane()));
+            scopes.extend(lanes.map(scope));
         }
         Ok(scopes)
     }

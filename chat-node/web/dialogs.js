@@ -14,14 +14,16 @@ const MAX_LISTED_CHANNELS = 200;
 
 export class Dialogs {
   #chat;
+  #closeDrawers;
   #choices = [];
   #selectedIndex = 0;
   #drawnList = null;
   #person = '';
   #drawnMembers = null;
 
-  constructor(chat) {
+  constructor(chat, closeDrawers) {
     this.#chat = chat;
+    this.#closeDrawers = closeDrawers;
     for (const dialog of document.querySelectorAll('dialog')) {
       for (const button of dialog.querySelectorAll('[data-close]'))
         button.addEventListener('click', () => dialog.close());
@@ -117,9 +119,13 @@ export class Dialogs {
     const rank = (mode, given, taken) =>
       choice(has(mode) ? taken : given, () => this.#chat.setRank(nick, mode, !has(mode)));
     const remove = (ban) => () => this.#chat.removePerson(nick, { ban, reason: byId('person-reason').value.trim() });
+    const write = () => {
+      this.#closeDrawers();
+      this.#chat.openDirect(nick);
+    };
     setText(byId('person-title'), `${nick} in ${name}`);
     byId('person-ranks').replaceChildren(
-      choice('Write a message', () => this.#chat.openDirect(nick), 'primary'),
+      choice('Write a message', write, 'primary'),
       ...(this.#chat.hasRank('o') ? [rank('o', 'Make operator', 'Take operator rank')] : []),
       rank('v', 'Give voice', 'Take voice'),
     );
@@ -194,6 +200,7 @@ export class Dialogs {
 
   #choose(choice) {
     byId('switcher').close();
+    this.#closeDrawers();
     if (choice.key) this.#chat.select(choice.key);
     else if (choice.channel) this.#chat.join([choice.channel]);
     else this.#chat.openDirect(choice.nick);
@@ -204,6 +211,7 @@ export class Dialogs {
     if (name === '') return;
     const { support } = this.#chat.state;
     byId('browse').close();
+    this.#closeDrawers();
     this.#chat.join(
       name
         .split(/[\s,]+/)

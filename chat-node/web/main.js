@@ -94,7 +94,7 @@ const chat = new ChatClient(
 chat.takesPasswords = IS_ENCRYPTED;
 
 const drawers = new Drawers();
-const dialogs = new Dialogs(chat);
+const dialogs = new Dialogs(chat, () => drawers.close());
 const composer = new Composer(chat, {
   enterMessages: () => tools.enter(),
   confirmDeletion: (item) => menu.confirmDeletion(item),

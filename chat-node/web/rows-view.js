@@ -11,6 +11,12 @@ const clock = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-d
 const clockExact = new Intl.DateTimeFormat(undefined, { dateStyle: 'full', timeStyle: 'medium' });
 const dayName = new Intl.DateTimeFormat(undefined, { weekday: 'long', day: 'numeric', month: 'long' });
 const dayNameWithYear = new Intl.DateTimeFormat(undefined, { dateStyle: 'full' });
+/** CSS classes for the emoji with which the server starts a line of a hook's message, most severe first. */
+const HOOK_STATUSES = [
+  [/^🔴/m, 'status-danger'],
+  [/^🟡/m, 'status-warning'],
+  [/^✅/m, 'status-good'],
+];
 const RECEIPTS = {
   pending: ['clock', 'Sending'],
   waiting: ['clock', 'Will be sent again'],
@@ -99,6 +105,7 @@ function buildMessage({ item, head }, actions) {
     isHighlighted(item) && 'mention',
     item.kind === 'notice' && 'notice',
     isHook(item.from) && 'hook',
+    isHook(item.from) && HOOK_STATUSES.find(([pattern]) => pattern.test(item.text))?.[1],
   ];
   return h(
     'article',

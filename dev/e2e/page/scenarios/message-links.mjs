@@ -1,6 +1,6 @@
 // Tests links to messages in channels and direct conversations.
 
-import { registered, signIn } from '../account.mjs';
+import { PASSWORD, registered, signIn } from '../account.mjs';
 import {
   copyLink,
   flood,
@@ -47,12 +47,22 @@ export async function play(world) {
   await reads(bert, '[data-found] + .row .text', 'line 0');
   await world.picture(bert, 'opened');
 
-  await anna.say(`/msg bert see ${link}`);
-  const directLink = await copyLink(anna, 'see ');
+  await anna.say('/msg bert a draft');
+  const directLink = await copyLink(anna, 'a draft');
+  const bertElsewhere = await world.guest('bert_irc', '#lobby');
+  bertElsewhere.send(`PRIVMSG NickServ :IDENTIFY bert ${PASSWORD}`);
+  await bertElsewhere.hears(/ 900 /);
+  await flood(bertElsewhere, 'anna', filler(70));
+  await anna.sees('line 69');
+  await useMenu(anna, 'a draft', 'edit');
+  await anna.say(`see ${link}`);
+  await anna.allAcknowledged();
+  await flood(bertElsewhere, 'anna', filler(120));
   await anna.say('/nick anna_oncall');
   for (const person of [anna, bert]) {
     await person.page.go(directLink);
     await isAt(person, `see ${link}`);
+    await reads(person, '[data-found] + .row .text', 'line 0');
   }
   await bert.page.click('[data-found] .text a');
   await isAt(bert, 'the cause is BGP');
@@ -60,11 +70,16 @@ export async function play(world) {
   await secondTab.page.go(link);
   await isAt(secondTab, 'the cause is BGP');
 
-  await useMenu(secondTab, 'the cause', 'delete');
-  await secondTab.page.click('#delete-confirm');
+  // A moderator's text that claims to correct the message does not become the target of the link.
+  const msgid = await bert.page.ask(() => document.querySelector('[data-found]').dataset.msgid);
+  operator.send('CAP REQ :message-tags draft/message-redaction');
+  operator.send(`@+chatroom.dev/replaces=${msgid} PRIVMSG ${CHANNEL} :forged`);
+  operator.send(`REDACT ${CHANNEL} ${msgid}`);
   await reads(bert, '[data-found]');
   await bert.page.go(link);
   await bert.isTold('It was deleted');
+  await bert.sees('forged');
+  await reads(bert, '.edited');
 
   operator.send(`MODE ${CHANNEL} +i`);
   await settle(operator);

@@ -46,7 +46,10 @@ export async function play(world) {
 
   await setRange(anna, '', '');
   await push(anna, '#transcript-json');
-  const lines = (await download(world, anna, '.jsonl')).trimEnd().split('\n');
+  // This download starts during an outage, and continues under the default rate limits.
+  await world.outage('SIGTERM');
+  const json = await download(world, anna, '.jsonl', () => world.node.start());
+  const lines = json.trimEnd().split('\n');
   const texts = lines.map((line) => JSON.parse(line).text);
   assert.deepEqual(texts, [...LINES, 'typo', '**resolved**']);
 }
@@ -60,10 +63,11 @@ function setRange({ page }, ...range) {
 }
 
 /** Submits the dialog, and returns the contents of the file that the browser saves. */
-async function download(world, person, extension) {
+async function download(world, person, extension, whileLoading) {
   const directory = world.node.folder;
   await person.page.call('Page.setDownloadBehavior', { behavior: 'allow', downloadPath: directory });
   await push(person, '#transcript-download');
+  await whileLoading?.();
   return until(`a ${extension} file is saved`, () => {
     const file = fs.readdirSync(directory).find((each) => each.endsWith(extension));
     return file && fs.readFileSync(path.join(directory, file), 'utf8');

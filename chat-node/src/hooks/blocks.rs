@@ -33,7 +33,10 @@ fn render_block(block: &Value) -> String {
     match block["type"].as_str().unwrap_or_default() {
         "plain_text" | "raw_text" => convert("text", Syntax::Plain),
         "markdown" => convert("text", Syntax::Markdown),
-        "header" => apply_style(&render_block(&block["text"]).replace(BOLD, ""), BOLD),
+        "header" => {
+            let text = block["text"].get("text").unwrap_or(&block["text"]);
+            apply_style(&markup::convert(&as_text(text), Syntax::Plain), BOLD)
+        }
         "divider" => DIVIDER.to_owned(),
         "context" => {
             // The images in a context block are icons.

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::{
+    backup::commands::{backup_command, restore_command, run_command},
+    persistent_data,
     room::{Room, config_with},
     store,
 };
@@ -62,4 +64,26 @@ fn a_body_that_never_arrives_times_out() {
     let node = files.start_node();
     send(&node, &request_head(TOKEN, "Content-Length: 10\r\n")).assert_error(503, "did not arrive");
     send(&node, &request_head(TOKEN, "Content-Length: 9999999999\r\n")).assert_error(413, "too_large: ");
+}
+
+#[test]
+fn a_restored_backup_has_the_messages_and_their_keys() {
+    let files = TokenFiles::new();
+    let [backups, data] = ["backups", "restored"].map(|name| files.0.path().join(name));
+    let yaml = format!("{NO_RATE_LIMIT}listeners: {{backupsOnAdmin: true}}\n{}", files.yaml(""));
+    let node = Node::temporary_with(&yaml);
+    persistent_data::populate(&node);
+    post_with_retries(&node, "before");
+    run_command(&mut backup_command(&node, &backups)).expect("a backup");
+    node.kill();
+
+    // A restore does not need the tokens.
+    fs::remove_file(files.0.path().join("alerts")).expect("removed");
+    run_command(&mut restore_command(&backups, &data, &yaml)).expect("restored");
+    files.write("alerts", TOKEN);
+    let node = Node::start_with(&data, &yaml);
+    post_with_retries(&node, "after");
+    post_with_retries(&node, "before");
+    assert_eq!(join_as_reader(&node).history("#lounge"), ["before", "after"]);
+    persistent_data::assert_intact(&node);
 }

@@ -2,7 +2,7 @@
 // the connection, and never into the state or the browser's storage.
 
 import { explainError, NOT_ANSWERED } from './error-texts.js';
-import { saslResponse } from './handshake.js';
+import { bearerMessage, saslResponse } from './handshake.js';
 import { byteLength, fold } from './irc.js';
 
 /** @import { Line, Session } from './types.js' */
@@ -27,9 +27,11 @@ export function checkNewPassword(password) {
   return /^ | $/.test(password) ? 'A password cannot start or end with a space.' : '';
 }
 
-/** Each action resolves to an error message, or to an empty string if it has succeeded. */
+/** The actions of the forms resolve to an error message, or to an empty string on success. */
 export class AccountActions {
   #session;
+  /** A token of the identity provider that waits for the guest's session to resume. */
+  #providerToken = '';
 
   /** @param {Session} session */
   constructor(session) {
@@ -57,14 +59,26 @@ export class AccountActions {
    * @param {string} password
    */
   async signIn(name, password) {
-    const { send, query } = this.#session;
     if (byteLength(password) > MAX_PASSWORD_BYTES) return checkNewPassword(password);
-    const lines = [{ command: 'AUTHENTICATE', params: ['PLAIN'] }, ...saslResponse(`\0${name}\0${password}`)];
-    for (const line of lines.slice(0, -1)) send(line);
-    const response = await query(lines[lines.length - 1], [RPL_LOGGEDIN, ...SASL_ERRORS]);
-    if (response?.command !== RPL_LOGGEDIN) return describeFailure(response);
-    await this.#takeNickIfFree(response.params[2]);
-    return '';
+    return this.#authenticate('PLAIN', `\0${name}\0${password}`);
+  }
+
+  /**
+   * Signs in a guest who has returned from the identity provider, as soon as the client is online.
+   * @param {{ token?: string, error?: string }} result
+   */
+  returnFromProvider({ token = '', error }) {
+    this.#providerToken = token;
+    if (error) this.#session.note('error', error);
+  }
+
+  /** Called when a session has started or resumed. */
+  async noteOnline() {
+    const token = this.#providerToken;
+    if (token === '') return;
+    this.#providerToken = '';
+    const problem = await this.#authenticate('OAUTHBEARER', bearerMessage(token));
+    if (problem) this.#session.note('error', problem);
   }
 
   /** @param {string} password */
@@ -73,6 +87,22 @@ export class AccountActions {
     const response = await query({ command: 'NICKSERV', params: [`SET PASSWORD ${password}`] }, ['NOTICE']);
     if (response?.params.at(-1) !== PASSWORD_CHANGED) return describeFailure(response);
     note('info', `${PASSWORD_CHANGED} Your other devices have to sign in again.`);
+    return '';
+  }
+
+  /**
+   * @param {string} mechanism
+   * @param {string} message
+   */
+  async #authenticate(mechanism, message) {
+    const { send, query } = this.#session;
+    const lines = [{ command: 'AUTHENTICATE', params: [mechanism] }, ...saslResponse(message)];
+    for (const line of lines.slice(0, -1)) send(line);
+    let response = await query(lines[lines.length - 1], [RPL_LOGGEDIN, 'AUTHENTICATE', ...SASL_ERRORS]);
+    // OAUTHBEARER reports a rejected token in a challenge, which the client must acknowledge (RFC 7628).
+    if (response?.command === 'AUTHENTICATE') response = await query(saslResponse('\x01')[0], SASL_ERRORS);
+    if (response?.command !== RPL_LOGGEDIN) return describeFailure(response);
+    await this.#takeNickIfFree(response.params[2]);
     return '';
   }
 

@@ -500,6 +500,7 @@ export class ChatClient {
     }
     this.#sender.flush();
     this.preferences.handOver('registered');
+    this.account.noteOnline();
     this.#findMissedConversations();
   }
 
@@ -556,6 +557,7 @@ export class ChatClient {
     this.#conversationsWithGaps.clear();
     this.#sender.flush();
     this.preferences.handOver('resumed');
+    this.account.noteOnline();
   }
 
   #loseSession() {

@@ -231,7 +231,7 @@ export class Connection {
       if (params.at(-1) === 'confirmed') this.#store.confirmToken();
     } else if (command === 'ERROR') {
       link.reason = params.at(-1) ?? '';
-    } else if (!PROTOCOL_LINES.has(command)) {
+    } else if (!PROTOCOL_LINES.has(command) || (command === 'AUTHENTICATE' && label)) {
       this.#environment.emit({ type: 'line', message, label, replay });
     }
   }

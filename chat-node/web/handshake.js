@@ -200,7 +200,7 @@ export class Handshake {
   /** Sends the token, or acknowledges the reason why it was refused (RFC 7628). */
   #authenticate(challenge) {
     const { token, signInToken } = this.#identity;
-    const message = challenge === '+' ? signInToken || `n,,\x01auth=Bearer ${token}\x01\x01` : '\x01';
+    const message = challenge === '+' ? signInToken || bearerMessage(token) : '\x01';
     return saslResponse(message);
   }
 
@@ -230,6 +230,11 @@ export class Handshake {
     this.#nick = `${this.#nick}_`;
     return { send: [{ command: 'NICK', params: [this.#nick] }], event: null };
   }
+}
+
+/** The OAUTHBEARER response for a token of the identity provider (RFC 7628). */
+export function bearerMessage(token) {
+  return `n,,\x01auth=Bearer ${token}\x01\x01`;
 }
 
 /** The AUTHENTICATE lines that carry a SASL response. */

@@ -374,8 +374,11 @@ setInterval(() => store.saveIfChanged(), SAVE_EVERY_MS);
 
 const owned = await acquireTabLock(store);
 const signedIn = await signIn.finish(findStorage('sessionStorage'));
-if (store.knowsUser && !signedIn) {
+// A guest signs in within its session, in order to keep its ranks.
+const hasGuestSession = store.resumable && !chat.hasAccount;
+if (signedIn ? hasGuestSession : store.knowsUser) {
   continueSession();
+  if (signedIn) chat.account.returnFromProvider(signedIn);
   prepareLogin(await findRoom());
 } else {
   prepareLogin(await findRoom());

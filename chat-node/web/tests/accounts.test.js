@@ -89,3 +89,14 @@ test('the user is still away after a reload, but not in a new session', () => {
   tab.welcome();
   assert.equal(tab.chat.state.away, false);
 });
+
+test('the user learns why a token of the identity provider was rejected', async () => {
+  const page = new FakePage();
+  page.chat.account.returnFromProvider({ token: 'expired' });
+  page.signIn();
+  for (const response of ['AUTHENTICATE e30=', ':s 904 ann :The token has expired']) {
+    page.deliver(`@label=${page.sent('AUTHENTICATE').at(-1).tags.label} ${response}`);
+    await new Promise(setImmediate);
+  }
+  assert.equal(page.texts('*').at(-1), 'The token has expired.');
+});

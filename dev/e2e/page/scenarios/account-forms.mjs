@@ -1,6 +1,10 @@
 // Tests the forms for creating an account, signing in as a connected guest, and changing the password.
 
+import fs from 'node:fs';
+import path from 'node:path';
+
 import { submitAccountForm, submitPassword } from '../account.mjs';
+import { CLIENT, IdentityProvider } from '../identity-provider.mjs';
 import { hasDraft, hasFocus, hasNoTrace, reads } from '../messages.mjs';
 import { review } from '../review.mjs';
 
@@ -12,6 +16,33 @@ const FIRST = ':erstes  pässwort 🔑 secret';
 const SECOND = 'second: secret';
 
 export async function play(world) {
+  await usePasswords(world);
+  const provider = await IdentityProvider.start(world.node.address);
+  try {
+    await useProvider(world, provider);
+  } finally {
+    provider.close();
+  }
+}
+
+/** A guest who signs in at the identity provider keeps its session, and can therefore keep its channel. */
+async function useProvider(world, { issuer }) {
+  await world.outage('SIGTERM');
+  const clientSecretFile = path.join(world.node.folder, 'client-secret');
+  fs.writeFileSync(clientSecretFile, CLIENT.secret);
+  await world.node.start({ accounts: { oidc: { issuer, clientId: CLIENT.id, clientSecretFile } } });
+  const gus = await world.joined('gus', '#incident');
+  await gus.page.click('#temporary-keep');
+  await gus.page.click('#account-provider');
+  await gus.page.write('#name', 'annika');
+  await gus.page.click('#go');
+  await gus.online();
+  await reads(gus, '#me-nick', 'annika');
+  await gus.page.click('#temporary-keep');
+  await reads(gus, '#summary-lifetime', 'Kept channel');
+}
+
+async function usePasswords(world) {
   const ada = await world.person('ada');
   await ada.visit(world.node.address);
   await ada.page.write('#channels', CHANNEL);

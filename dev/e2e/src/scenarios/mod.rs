@@ -193,7 +193,7 @@ scenarios! {
     Independent {
     tls::room_serves_over_tls [] "a room with TLS names the missing Secret, then serves IRC and the web page with it",
     accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank password schedules the account's deletion",
-    hooks::alerts_arrive_while_pods_are_killed [] "Alertmanager sends 200 alerts to the example room for a team while its pods are killed, and every alert is in the channel",
+    hooks::alerts_arrive_while_pods_are_killed [Long] "Alertmanager sends 200 alerts to the example room for a team while its pods are killed, and every alert is in the channel",
     hooks::hooks_change_without_a_restart [Long ObjectStore] "in the room of the chart's values for a team, hooks are added, rotated and removed without a restart, no report contains a token, and a backup succeeds",
     hibernation::rooms_hibernate_and_wake [] "rooms of both modes hibernate and wake with all messages, and `helm --wait` returns",
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",

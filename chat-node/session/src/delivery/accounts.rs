@@ -43,6 +43,12 @@ impl Worker {
                 let receivers = self.user_change_recipients(*user);
                 let body = Body::Account { prefix, account: account.as_deref() };
                 self.broadcast(shard, event, &receivers, None, &body);
+                // The sign-in also applies to the user's other sessions.
+                for id in self.connections.of_user(*user).to_vec() {
+                    if requester.is_none_or(|requester| requester.id != id) {
+                        self.for_connection(id).send_preferences();
+                    }
+                }
                 if let (Some(requester), Some(account)) = (requester, account) {
                     self.on_sign_in_committed(requester, account);
                     match &proposal.command {

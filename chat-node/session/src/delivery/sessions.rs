@@ -6,7 +6,7 @@ use chat_protocol::name::nick_of;
 use chat_state::{
     directory::is_mailbox_prefix,
     event::{Event, EventKind},
-    ids::{SessionId, ShardId},
+    ids::{PersonId, SessionId, ShardId, UserId},
 };
 
 use crate::{close::CloseReason, lines::Body, worker::Worker};
@@ -44,7 +44,10 @@ impl Worker {
                     self.on_session_attached(*request, *user, *session, *generation);
                 }
             }
-            EventKind::Closing { user, sessions, reason, .. } => {
+            EventKind::Closing { user, sessions, reason, prefix, .. } => {
+                if !is_mailbox_prefix(prefix) {
+                    self.send_inherited_preferences(*user);
+                }
                 self.invisible.remove(user);
                 for session in sessions {
                     self.on_session_closed(*session, reason);
@@ -61,6 +64,19 @@ impl Worker {
                 self.retry_nick_requests(*user);
             }
             _ => {}
+        }
+    }
+
+    /// Sends the preferences to the remaining users of a quitting user's account. The account may have just
+    /// inherited the preferences that this user set as a guest.
+    fn send_inherited_preferences(&mut self, quitting: UserId) {
+        let Some(account) = self.replicas.directory().account_of_closing_user(quitting) else { return };
+        for user in self.replicas.users_of_person(PersonId::Account(account)) {
+            if self.replicas.directory().preferences(user).is_some() {
+                for id in self.connections.of_user(user).to_vec() {
+                    self.for_connection(id).send_preferences();
+                }
+            }
         }
     }
 

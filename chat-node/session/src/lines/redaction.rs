@@ -3,6 +3,9 @@
 
 use super::{TagContext, finish_line};
 
+/// Tag of a REDACT whose sender is not the author of the deleted message.
+const MODERATED_TAG: &str = "chatroom.dev/moderated";
+
 /// Describes the message that a REDACT command deleted.
 ///
 /// It is serialized as space-separated values in the `tags` field of the stored REDACT message. The author is
@@ -54,6 +57,9 @@ impl<'a> Redaction<'a> {
         let mut line = context.begin_first_line("", out);
         let mut extent = "";
         if context.variant.has_redaction() {
+            if !self.is_by_author && context.variant.has_message_tags() {
+                line = line.tag(MODERATED_TAG, "");
+            }
             let redact = line.command(prefix, "REDACT").param(target).param(self.msgid);
             finish_line(redact, Some(reason).filter(|reason| !reason.is_empty()));
             if !self.has_several_lines || context.variant.has_multiline() {

@@ -70,7 +70,8 @@ impl Run {
 
     /// Checks the `no-broadcast` tag of the messages that the clients have just received.
     pub(crate) fn check_broadcasts(&mut self) -> Result<(), Violation> {
-        for client in self.clients.all.values() {
+        let clients = self.clients.all.values();
+        for client in clients.filter(|client| client.inbox.iter().any(|line| line.message().is_some())) {
             let mut is_suppressed = false;
             for line in &client.inbox {
                 // A multiline message has its tags on the line that opens the batch.

@@ -2,6 +2,7 @@
 //! provides.
 
 mod backlog;
+mod broadcasts;
 mod harness;
 mod history_pages;
 mod hooks;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use chat_protocol::{Tags, wire_sizes::MAX_BODY_TEXT_BYTES};
+use chat_protocol::wire_sizes::{MAX_BODY_TEXT_BYTES, MAX_CLIENT_TAG_DATA_BYTES};
 
 use crate::{
     channels::{
@@ -231,13 +231,18 @@ impl ChannelShard {
 ///
 /// The text is not parsed further, so that the rules for mentions can change without a new feature level.
 fn suppress_broadcast(message: &mut Arc<Message>) {
-    if message.text.contains(['@', '＠', '﹫'])
-        && Tags::from_raw(&message.tags).get(NO_BROADCAST_TAG).is_none()
-    {
-        let tags = &mut Arc::make_mut(message).tags;
-        let separator = if tags.is_empty() { "" } else { ";" };
-        *tags = format!("{NO_BROADCAST_TAG}{separator}{tags}");
+    if !message.text.contains(['@', '＠', '﹫']) {
+        return;
     }
+    // Client tags that exceed the size limit are not delivered at all, so the sender's tags must make room.
+    let mut tags = NO_BROADCAST_TAG.to_owned();
+    for tag in message.tags.split_terminator(';') {
+        let is_duplicate = tag.split('=').next() == Some(NO_BROADCAST_TAG);
+        if !is_duplicate && tags.len() + ";".len() + tag.len() <= MAX_CLIENT_TAG_DATA_BYTES {
+            tags.extend([";", tag]);
+        }
+    }
+    Arc::make_mut(message).tags = tags;
 }
 
 fn guests_among(one: PersonId, other: PersonId) -> BTreeSet<UserId> {

@@ -11,6 +11,8 @@ import { bounded, until } from './wait.mjs';
 const STARTED_MS = 120_000;
 const STOPPED_MS = 120_000;
 const LOG_LINES = 30;
+/** The dynamic linker expands `$LIB`. */
+const LIBFAKETIME = '/usr/$LIB/faketime/libfaketimeMT.so.1';
 
 export class ChatNode {
   #program;
@@ -18,6 +20,7 @@ export class ChatNode {
   #process = null;
   #log = '';
   #addresses = null;
+  #config = {};
 
   constructor(program) {
     this.#program = program;
@@ -49,7 +52,8 @@ export class ChatNode {
   }
 
   /** Starts it and waits until it is ready. A restart uses the same addresses. */
-  async start(config = {}) {
+  async start(config = {}, environment = {}) {
+    this.#config = config;
     this.#addresses ??= { irc: await reserve(), web: await reserve(), admin: await reserve() };
     const flags = ['irc', 'web', 'admin'].flatMap((name) => [`--${name}`, this.#addresses[name]]);
     const from = this.#log.length;
@@ -58,7 +62,7 @@ export class ChatNode {
     fs.writeFileSync(file, JSON.stringify(config));
     const node = start(this.#program, ['--config', file, '--data', path.join(this.#folder, 'data'), ...flags], {
       cwd: this.#folder,
-      env: { ...process.env, NO_COLOR: '1' },
+      env: { ...process.env, NO_COLOR: '1', ...environment },
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     for (const stream of [node.child.stdout, node.child.stderr]) {
@@ -78,6 +82,19 @@ export class ChatNode {
       const { code, signal } = await node.ended;
       throw new Error(`the chat node ended before it was ready: ${signal ?? `exit code ${code}`}`);
     }
+  }
+
+  /** Restarts the node with the same configuration, and with a clock that is ahead of the host's. */
+  async restartWithClockOffset(seconds) {
+    await this.stop('SIGTERM');
+    const environment = { LD_PRELOAD: LIBFAKETIME, FAKETIME: `+${seconds}`, FAKETIME_DONT_FAKE_MONOTONIC: '1' };
+    await this.start(this.#config, environment);
+    const { pid } = this.#process.child;
+    if (!fs.readFileSync(`/proc/${pid}/maps`, 'utf8').includes('libfaketime')) {
+      throw new Error('the chat node did not load libfaketime. Install it: apt-get install --yes faketime');
+    }
+    // libfaketime needs these files only for child processes, and would leave them behind when the node is killed.
+    for (const name of ['faketime_shm', 'sem.faketime_sem']) fs.rmSync(`/dev/shm/${name}_${pid}`, { force: true });
   }
 
   /** Sends it a signal and waits for its end; returns `{ code, signal }`. */

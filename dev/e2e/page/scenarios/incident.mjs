@@ -129,6 +129,7 @@ async function readRecord(world, cyd) {
   assert.match(await cyd.page.ask(() => document.title), /^\(1\) /, 'the mention counts, and @here does not');
   await review(world, cyd, '7-next-day');
   await openConversation(cyd, INCIDENT);
+  await cyd.page.until('the log spans two days', () => document.querySelectorAll('.divider:not(.marker)').length > 1);
   await push(cyd, '.mention .text a');
   await reads(cyd, '[data-found] .text', CAUSE);
   await isInView(cyd, '[data-found]');
@@ -211,8 +212,9 @@ async function endSessions(witness, ...people) {
   for (const { nick } of people) await witness.hears(new RegExp(`^:${nick}!\\S+ QUIT`));
 }
 
-/** Opens a new tab whose clock is a day ahead. The node's clock is unchanged. */
+/** Restarts the node and opens a new tab, both with a clock that is a day ahead. */
 async function returnNextDay(world, person, address, display) {
+  await world.node.restartWithClockOffset(DAY_MS / 1000);
   const returned = await world.blankTab(person, display);
   await returned.page.runOnLoad((offset) => {
     window.Date = class extends Date {

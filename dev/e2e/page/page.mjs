@@ -203,9 +203,11 @@ function placeToClick(selector) {
   const element = document.querySelector(selector);
   if (!element || element.disabled) return null;
   element.scrollIntoView({ block: 'nearest', behavior: 'instant' });
-  const { left, top, width, height } = element.getBoundingClientRect();
-  const [x, y] = [left + width / 2, top + height / 2];
-  return width > 0 && element.contains(document.elementFromPoint(x, y)) ? { x, y } : null;
+  // The centre of a link that wraps may lie outside the link, so each of its lines is tried too.
+  const centres = [element.getBoundingClientRect(), ...element.getClientRects()]
+    .filter(({ width }) => width > 0)
+    .map(({ left, top, width, height }) => ({ x: left + width / 2, y: top + height / 2 }));
+  return centres.find(({ x, y }) => element.contains(document.elementFromPoint(x, y))) ?? null;
 }
 
 function readComplaint(method, params) {

@@ -53,6 +53,20 @@ export async function play(world) {
     await hasBadge(ada, CHANNEL);
   }
 
+  // Opening the conversation also loads the stored copy of the invitation.
+  otto.send('JOIN #other');
+  await otto.hears(/ 366 otto #other /);
+  otto.send('INVITE ada #other');
+  await ada.openConversation('otto');
+  await setFocused(ada, false);
+  otto.send('PRIVMSG ada :are you there?');
+  await hasNotifications(ada, 'otto: are you there?');
+  await setFocused(ada, true);
+  await ada.page.reload();
+  await ada.sees('are you there?');
+  await becomes(ada, 'the number of invitations', 1, () => document.querySelectorAll('.row.invite').length);
+  await ada.openConversation(CHANNEL);
+
   const bert = await world.joined('bert', CHANNEL);
   await bert.say('please look');
   await ada.sees('please look');

@@ -24,7 +24,7 @@ impl Requirement {
 }
 
 /// System programs that `cargo xtask test` needs.
-pub(crate) const FOR_TESTS: [Requirement; 16] = [
+pub(crate) const FOR_TESTS: [Requirement; 18] = [
     // Used by tests to send signals.
     Requirement::new(&["kill"], "procps"),
     // A static binary, from which the development cluster's tests build an image.
@@ -34,6 +34,8 @@ pub(crate) const FOR_TESTS: [Requirement; 16] = [
     Requirement::new(&["flake8"], "flake8"),
     Requirement::new(&["mypy"], "mypy"),
     Requirement::new(&["chromium", "chromium-browser", "google-chrome"], "chromium"),
+    Requirement::new(&["firefox-esr", "firefox"], "firefox-esr"),
+    FAKETIME,
     // Creates certificates the way users do.
     Requirement::new(&["openssl"], "openssl"),
     Requirement::new(VALKEY_SERVER_NAMES, "redis-tools"),
@@ -59,18 +61,14 @@ const WEECHAT_FIFO_PLUGIN_PATHS: &[&str] = &[
     "/usr/lib/weechat/plugins/fifo.so",
 ];
 
-/// The second browser. It is installed on demand, because the standard tier does not use it.
-pub(crate) const FIREFOX: Requirement = Requirement::new(&["firefox-esr", "firefox"], "firefox-esr");
-
 /// The `faketime` tool, which runs a process with a fake system time.
 const FAKETIME: Requirement = Requirement::new(&["faketime"], "faketime");
 
 /// Additional system programs that `cargo xtask test --full` needs.
-pub(crate) const FOR_FULL_TESTS: [Requirement; 4] = [
+pub(crate) const FOR_FULL_TESTS: [Requirement; 3] = [
     Requirement::new(&["curl"], "curl"),
     Requirement::new(&["docker-registry"], "docker-registry"),
     Requirement::new(&["mkfs.ext4", "/usr/sbin/mkfs.ext4"], "e2fsprogs"),
-    FAKETIME,
 ];
 
 /// System programs that fault injection needs.

@@ -30,7 +30,10 @@ pub(super) fn charts(runner: &Runner, tools: &Tools) -> Result<()> {
 /// Runs the web client's browser tests. `selection_args` are passed to the test script to select the
 /// scenarios.
 pub(super) fn run_browser_tests(runner: &Runner, selection_args: &[&str]) -> Result<()> {
-    let needed = [packages::JAVASCRIPT, &["chromium"]].concat();
+    let mut needed = [packages::JAVASCRIPT, &["chromium"]].concat();
+    if selection_args == ["--tier", "extended"] {
+        needed.extend(["firefox-esr", "faketime"]);
+    }
     packages::run_or_skip(&needed, runner, "the web client in a browser", LONG_TIMEOUT, || {
         sources::install_npm_packages("dev/e2e/page")?;
         let script = Cmd::new("node").args(["dev/e2e/page/run.mjs", "--chat-node"]);

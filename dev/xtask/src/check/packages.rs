@@ -8,7 +8,7 @@ use host::root;
 
 use crate::{
     cmd::Cmd,
-    requirements::{self, FIREFOX, FOR_FULL_TESTS, FOR_TESTS, GO},
+    requirements::{self, FOR_FULL_TESTS, FOR_TESTS, GO},
     runner::Runner,
 };
 
@@ -96,19 +96,6 @@ pub(super) fn install(runner: &Runner, full: bool) -> Result<()> {
     let remedy =
         format!("{error}. Ask an administrator to run: apt-get install --no-install-recommends {missing}");
     runner.record_skipped("installing packages", &remedy);
-    Ok(())
-}
-
-/// Installs Firefox if it is missing. Without root, the test summary shows the installation command instead.
-pub(super) fn install_firefox(runner: &Runner) -> Result<()> {
-    if requirements::missing_packages(&[FIREFOX]).is_empty() {
-        return Ok(());
-    }
-    let Err(error) = root::obtain("to install Firefox") else {
-        return requirements::install_missing(&[FIREFOX]);
-    };
-    let remedy = format!("{error}. Ask an administrator to run: apt-get install {}", FIREFOX.package);
-    runner.record_skipped("installing Firefox", &remedy);
     Ok(())
 }
 

@@ -94,11 +94,6 @@ impl Tier {
         matches!(self, Self::Extended | Self::Only(Check::Cluster, _))
     }
 
-    /// Returns whether the tier may include browser tests that run in Firefox.
-    fn needs_firefox(&self) -> bool {
-        matches!(self, Self::Extended | Self::Only(Check::Browser, _))
-    }
-
     fn rust_tests(&self) -> TestSelection {
         match self {
             Self::Changed(changes) => TestSelection::Fast(changes.packages.clone()),
@@ -174,10 +169,6 @@ impl TierRun<'_> {
 
     fn check_scripts(&self) -> Result<()> {
         self.runner.run("system packages", SHORT_TIMEOUT, || packages::install(self.runner, false))?;
-        if self.tier.needs_firefox() {
-            self.runner
-                .run("installing Firefox", SHORT_TIMEOUT, || packages::install_firefox(self.runner))?;
-        }
         self.run_if_selected(Check::Javascript, || sources::javascript(self.runner))?;
         self.run_if_selected(Check::Python, || sources::python(self.runner))
     }

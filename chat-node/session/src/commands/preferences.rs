@@ -143,7 +143,7 @@ impl Request<'_> {
         }
         match (wanted, current) {
             (Some(wanted), current) if current.as_ref() != Some(&wanted) => {
-                self.set_preference("NOTIFY", target, wanted, true)
+                self.set_preference("NOTIFY", target, wanted, true);
             }
             (None, Some(current)) => self.set_preference("NOTIFY", target, current, false),
             _ => self.send_notification_level(self.identity.user, target),

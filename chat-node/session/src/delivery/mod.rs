@@ -238,7 +238,7 @@ impl Worker {
                 self.broadcast(shard, event, &all_connections, None, &Body::Announcement { prefix, text });
             }
             EventKind::RegistrationChanged { channel } => {
-                self.on_registration_changed(*channel, proposal, requester)
+                self.on_registration_changed(*channel, proposal, requester);
             }
             EventKind::Settings { topics, .. } => {
                 self.announce_configured_topics(shard, proposal, event, topics);

@@ -72,7 +72,7 @@ impl Client {
             }
             "PRIVMSG" | "NOTICE" if self.is_queued_direct_message(line, reference) => {}
             "PRIVMSG" | "NOTICE" if self.is_shared_direct_message(line, reference) => {
-                self.record_position(line)?
+                self.record_position(line)?;
             }
             "JOIN" | "PART" | "KICK" | "NICK" | "QUIT" | "TOPIC" | "MODE" | "PRIVMSG" | "NOTICE" | "AWAY"
             | "SETNAME" | "TAGMSG" | "INVITE" => return self.handle_event(line, reference),

@@ -137,7 +137,7 @@ impl Accounts {
     }
 
     /// Returns the users who are signed in to the account with the case-folded `name`.
-    fn users_of(&self, name: &str) -> impl Iterator<Item = UserId> {
+    pub(super) fn users_of(&self, name: &str) -> impl Iterator<Item = UserId> {
         self.users.values_of(name)
     }
 

@@ -158,7 +158,7 @@ impl Clients {
                 self.as_server_operator(&format!("NS DROP {account}"));
             }
             Step::TransferChannel { channel, account } => {
-                self.as_server_operator(&format!("CS TRANSFER {channel} {account}"))
+                self.as_server_operator(&format!("CS TRANSFER {channel} {account}"));
             }
             Step::DropChannel(channel) => self.as_server_operator(&format!("CS DROP {channel}")),
             Step::PostByHook(channel) => self.post_by_hook(channel, context.message),

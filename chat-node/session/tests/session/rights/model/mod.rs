@@ -125,7 +125,7 @@ impl Model {
             Step::ResetPassword(name) => self.sign_out(self.account_named(name)?, None),
             Step::DropAccount(name) => self.drop_account(self.droppable(self.account_named(name)?)?),
             Step::TransferChannel { channel, account } => {
-                self.transfer(channel, self.account_named(account)?)?
+                self.transfer(channel, self.account_named(account)?)?;
             }
             Step::DropChannel(name) => self.unregister(name)?,
             Step::PostByHook(name) => return self.post_by_hook(name),

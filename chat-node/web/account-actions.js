@@ -27,10 +27,10 @@ export function checkNewPassword(password) {
   return /^ | $/.test(password) ? 'A password cannot start or end with a space.' : '';
 }
 
-/** The actions of the forms resolve to an error message, or to an empty string on success. */
+/** Submits the account forms. Each submission resolves to an error message, or to an empty string on success. */
 export class AccountActions {
   #session;
-  /** A token of the identity provider that waits for the guest's session to resume. */
+  /** The identity provider's token, held until the guest's session has resumed. */
   #providerToken = '';
 
   /** @param {Session} session */
@@ -59,7 +59,7 @@ export class AccountActions {
    * @param {string} password
    */
   async signIn(name, password) {
-    if (byteLength(password) > MAX_PASSWORD_BYTES) return checkNewPassword(password);
+    if (byteLength(password) > MAX_PASSWORD_BYTES) return 'The password is too long. Check it and try again.';
     return this.#authenticate('PLAIN', `\0${name}\0${password}`);
   }
 

@@ -2,7 +2,7 @@
 
 import { checkNewPassword } from './account-actions.js';
 import { setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { byId, dialogById, fieldById, onSubmit, setError } from './elements.js';
 import { NO_PASSWORDS } from './error-texts.js';
 
 /** @import { ChatClient } from './chat-client.js' */
@@ -140,8 +140,7 @@ export class AccountDialog {
    * @param {HTMLInputElement} [invalid] The field to correct.
    */
   showError(text, invalid) {
-    setText(byId('account-error'), text);
-    byId('account-error').hidden = text === '';
+    setError('account-error', text);
     for (const field of [this.#name, this.#password, this.#repeat]) field.ariaInvalid = field === invalid ? 'true' : null;
     invalid?.focus();
   }

@@ -3,7 +3,7 @@
 
 import { RESTRICT_BROADCASTS_MODE, describeRetention, formatDuration } from './channel-info.js';
 import { setText } from './dom.js';
-import { byId, dialogById, fieldById } from './elements.js';
+import { byId, dialogById, fieldById, setError } from './elements.js';
 
 /** @import { ChatClient } from './chat-client.js' */
 /** @import { Buffer, ChannelInfo, State } from './types.js' */
@@ -31,7 +31,7 @@ export class ChannelView {
   constructor(chat, openSignIn) {
     this.#chat = chat;
     byId('open-channel').addEventListener('click', () => {
-      byId('channel-error').hidden = true;
+      setError('channel-error', '');
       this.#dialog.showModal();
     });
     byId('temporary-dismiss').addEventListener('click', () => {
@@ -92,8 +92,7 @@ export class ChannelView {
     const change = `${fieldById('restrict-broadcasts').checked ? '+' : '-'}${RESTRICT_BROADCASTS_MODE}`;
     this.#chat.changeMode(change, (/** @type {{ text: string } | null} */ refusal) => {
       this.#isChangePending = false;
-      setText(byId('channel-error'), refusal?.text ?? '');
-      byId('channel-error').hidden = !refusal;
+      setError('channel-error', refusal?.text ?? '');
       if (refusal) this.render(this.#chat.state);
     });
   }

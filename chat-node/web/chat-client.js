@@ -88,6 +88,7 @@ export class ChatClient {
       request: (message, key, context) =>
         this.#connection.request(context ? this.#withLabel(message, context) : message, key),
       ask: (message, answer) => this.#ask(message, answer),
+      askAsync: (message) => new Promise((resolve) => this.#ask(message, (refusal, batch) => resolve({ refusal, batch }))),
       query: (message, results) => this.#query(message, results),
       note: (kind, text) => this.#addNote(kind, text),
       store,
@@ -365,6 +366,9 @@ export class ChatClient {
         return true;
       case 'account':
         return this.#showAccountForm(action.form);
+      case 'oper':
+        if (!this.hasAccount) return this.#showError('Only an account can be a server operator. Type /login to sign in.');
+        return this.#sendCommand({ command: 'OPER', params: [this.state.account] }, this.state.active);
       case 'preference':
         this.preferences.run(action);
         return true;
@@ -387,6 +391,8 @@ export class ChatClient {
     if (form === 'password' && !this.hasAccount) return this.#showError('A guest has no password. Type /login to sign in.');
     if (form !== 'password' && this.hasAccount)
       return this.#showError(`You are signed in as ${this.state.account}. To use another account, leave the chat first.`);
+    if (form === 'register' && !this.state.caps.has('draft/account-registration'))
+      return this.#showError('Registration is closed on this server. Ask an administrator for an account.');
     this.#environment.showAccountForm(form);
     return true;
   }
@@ -653,7 +659,7 @@ export class ChatClient {
   }
 
   /** Follows up on a line: loads a joined channel, or saves changes of the own nick and of 005. */
-  #followUp({ command, params, source }, { self, opens }) {
+  #followUp({ command, params, source, tags }, { self, opens }) {
     if (command === 'JOIN' && self) {
       const key = keyOf(params[0]);
       this.#channels.noteJoined(key);
@@ -662,6 +668,8 @@ export class ChatClient {
       this.history.loadLatest(key);
     } else if (command === 'PRIVMSG' && !isChannel(params[0], this.state.support)) {
       this.#nameAfterAccount(keyOf(self ? params[0] : parseSource(source).nick));
+    } else if (command === 'INVITE' && !self && this.hasAccount) {
+      this.history.loadStoredInvitation(keyOf(directName(this.state, parseSource(source).nick, tags.account)));
     } else if (command === 'KICK') {
       // The removed member may have been offline.
       this.#refresh.schedule();

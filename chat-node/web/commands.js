@@ -16,6 +16,7 @@ export const COMMANDS = {
   register: { syntax: '/register', help: 'Open the form that creates an account for your nick.', opensForm: true },
   login: { syntax: '/login', help: 'Open the form for signing in to your account.', opensForm: true },
   password: { syntax: '/password', help: 'Open the form that changes your password.', opensForm: true },
+  oper: { syntax: '/oper', help: 'Become a server operator, if your account is allowed to.' },
   topic: { syntax: '/topic [text]', help: 'Show or set the topic.' },
   away: { syntax: '/away [reason]', help: 'Mark yourself as away; without a reason, as back.' },
   names: { syntax: '/names [#channel]', help: 'Show who is in a channel.' },
@@ -37,7 +38,7 @@ export const COMMANDS = {
   help: { syntax: '/help [command]', help: 'Show this help.' },
 };
 /** Commands of other clients that take a password. */
-const SIGN_IN_ELSEWHERE = /^\s*\/(ns|nickserv|oper)\s/i;
+const SIGN_IN_ELSEWHERE = /^\s*\/(ns|nickserv)\s/i;
 const WITH_RECIPIENT = new Set(['msg', 'query', 'notice']);
 export const PASSWORD_IN_TEXT =
   'Nothing was sent: a line looks like a command with a password. To sign in, type only /login. To send it as text, put it between lines of ```.';
@@ -64,7 +65,7 @@ const ALIASES = {
  * - `{ do: 'join', channels, keys }`, `{ do: 'part', target, reason }`, `{ do: 'names', target }`
  * - `{ do: 'preference', list, name, isOn }`, `{ do: 'search', query }`, `{ do: 'settings' }`
  * - `{ do: 'account', form, mayHavePassword }`: open the form `register`, `login` or `password`
- * - `{ do: 'list' }`, `{ do: 'close' }`, `{ do: 'quit', reason }`
+ * - `{ do: 'list' }`, `{ do: 'oper' }`, `{ do: 'close' }`, `{ do: 'quit', reason }`
  * - `{ do: 'info', lines }`, `{ do: 'error', text }`: show a text
  */
 export function parseInput(input, conversation, support) {
@@ -167,6 +168,7 @@ const PARSERS = {
     return /\s\S+@\S+$/.test(rest) ? accountAction('register', rest) : sendAction('REGISTER', '*', '*', rest);
   },
   login: ({ rest }) => accountAction('login', rest),
+  oper: ({ rest }) => ({ do: 'oper', mayHavePassword: rest !== '' }),
   password: ({ rest }) => accountAction('password', rest),
   topic({ rest, conversation, support }) {
     const [target, text] = splitChannel(rest, conversation, support);

@@ -4,7 +4,7 @@
 import { isBroadcastRestricted } from './channel-info.js';
 import { keyOf } from './conversations.js';
 import { setText } from './dom.js';
-import { byId } from './elements.js';
+import { byId, setStatus } from './elements.js';
 import { findMentions } from './mentions.js';
 import { excerptOf, singleLinePreview } from './message-parts.js';
 import { planMessages } from './multiline.js';
@@ -51,8 +51,8 @@ export class ComposerNotes {
   drawHint(outgoing, state) {
     const { pieces, problem } = outgoing ? planMessages(outgoing, state) : { pieces: [], problem: '' };
     const warning = problem || (outgoing ? broadcastWarning(outgoing, state) : '');
-    setText(byId('say-hint'), warning || (pieces.length > 1 ? `Will be sent as ${pieces.length} messages` : ''));
-    byId('say-hint').classList.toggle('problem', warning !== '');
+    const splitNote = pieces.length > 1 ? `Will be sent as ${pieces.length} messages` : '';
+    setStatus('say-hint', warning || splitNote, { isProblem: warning !== '' });
   }
 }
 

@@ -1,6 +1,7 @@
 // The message field: Enter sends, Tab completes, ↑ corrects the last message or recalls a command.
 // Each conversation has its own draft.
 
+import { isBroadcastRestricted } from './channel-info.js';
 import { hasPasswordLine } from './commands.js';
 import { completions } from './completion.js';
 import { ComposerNotes } from './composer-notes.js';
@@ -42,6 +43,7 @@ export class Composer {
   #historyIndex = -1;
   #completion = null;
   #hadAccount = false;
+  #wasBroadcastRestricted = false;
 
   /** `actions`: `{ enterMessages(), confirmDeletion(item) }`. */
   constructor(chat, actions) {
@@ -96,6 +98,7 @@ export class Composer {
     }
     this.#drawSubject();
     this.#notes.drawTyping(buffer);
+    if (isBroadcastRestricted(state) !== this.#wasBroadcastRestricted) this.#drawHint();
     const hint = this.#enter.sendsAlone ? 'send' : 'enter';
     if (this.#field.enterKeyHint !== hint) this.#field.enterKeyHint = hint;
     const label = buffer.kind === 'server' ? 'Type a command, for example /help' : `Message ${buffer.name}`;
@@ -260,13 +263,18 @@ export class Composer {
     const { value } = this.#field;
     this.#field.style.height = 'auto';
     this.#field.style.height = `${Math.min(this.#field.scrollHeight + 2, MAX_HEIGHT_PX)}px`;
-    const action = this.#chat.parse(value);
-    this.#notes.drawHint(action?.do === 'message' ? action : null, this.#chat.state);
+    this.#drawHint();
     if (!this.#drafts) return;
     const correction = this.#corrections.get(this.#activeKey);
     if (correction) this.#corrections.set(this.#activeKey, { ...correction, text: value });
     else this.#drafts.set(this.#activeKey, this.#chat.isSecret(value) ? '' : value);
     this.#saveDrafts();
+  }
+
+  #drawHint() {
+    const action = this.#chat.parse(this.#field.value);
+    this.#notes.drawHint(action?.do === 'message' ? action : null, this.#chat.state);
+    this.#wasBroadcastRestricted = isBroadcastRestricted(this.#chat.state);
   }
 
   /** A command may have a password, also a mistyped one, so none is stored. */

@@ -1,5 +1,7 @@
-// DOM helpers for the type-checked views: element lookup by ID, form submission, and input method (IME)
-// detection.
+// DOM helpers for the type-checked views: element lookup by ID, form submission, error and status lines, and input
+// method (IME) detection.
+
+import { setText } from './dom.js';
 
 /**
  * @param {string} id
@@ -30,6 +32,26 @@ export function onSubmit(id, handle) {
     event.preventDefault();
     handle();
   });
+}
+
+/**
+ * Shows an error in an element, or hides the element if the text is empty.
+ * @param {string} id
+ * @param {string} text
+ */
+export function setError(id, text) {
+  setText(byId(id), text);
+  byId(id).hidden = text === '';
+}
+
+/**
+ * Sets the text of a status line.
+ * @param {string} id
+ * @param {string} text
+ */
+export function setStatus(id, text, { isProblem = false } = {}) {
+  setText(byId(id), text);
+  byId(id).classList.toggle('problem', isProblem);
 }
 
 /**

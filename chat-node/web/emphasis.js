@@ -6,15 +6,22 @@ export const MASK = '\0';
 /** Limits nesting, so that styling the results takes linear time. */
 const MAX_OPEN_DELIMITERS = 4;
 const BOLD_ITALIC_WIDTH = 3;
+/** Number of characters on each side of a delimiter that decide whether it can open or close. */
 const CONTEXT_CHARACTERS = 3;
 /** Scripts in which a word may directly follow another word. */
 const UNSPACED = String.raw`\p{scx=Han}\p{scx=Hiragana}\p{scx=Katakana}\p{sc=Hangul}\p{sc=Thai}`;
-const BEFORE_SINGLE_OPENER = /(?:^|[\s\p{Ps}\p{Pi}–—，。：、])(?:\*\*|__)?$/u;
+const EMOJI = String.raw`\p{Extended_Pictographic}`;
+/** A single opener follows a space, opening punctuation, an emoji or such a script, and optionally a bold opener. */
+const BEFORE_SINGLE_OPENER = new RegExp(
+  String.raw`(?:^|[\s\p{Ps}\p{Pi}–—¿¡，：${EMOJI}${UNSPACED}])\ufe0f?(?:\*\*|__)?$`,
+  'u',
+);
+/** Excludes what follows a wildcard in a pattern, as in `*.log` and `*-prod`. */
 const AFTER_SINGLE_OPENER = /^(?:\*\*|_(?=\p{L}))?[^\s*_.,;:/\\=?|{)\]-]/u;
 const BEFORE_SINGLE_CLOSER = /[^\s/\\=([_-]$/u;
-const AFTER_SINGLE_CLOSER = /^(?![./_-][\p{L}\p{N}]|\/)(?:$|[\s\p{P}])/u;
+/** A single closer ends a word, and is not followed by the rest of a file name or path. */
+const AFTER_SINGLE_CLOSER = new RegExp(String.raw`^(?![./_-][\p{L}\p{N}]|/)(?:$|[\s\p{P}${EMOJI}${UNSPACED}])`, 'u');
 const BEFORE_DOUBLE_OPENER = new RegExp(String.raw`(?:^|[^\p{L}\p{N}/\\)\]]|[${UNSPACED}])$`, 'u');
-const AFTER_DOUBLE_CLOSER = new RegExp(String.raw`^(?:$|[^\p{L}\p{N}/]|[${UNSPACED}])`, 'u');
 
 /**
  * Returns the offsets of each emphasized text. `width` is the number of delimiter characters on each side: 1 for
@@ -32,7 +39,9 @@ export function findEmphasis(line) {
     const before = line.slice(Math.max(0, index - CONTEXT_CHARACTERS), index);
     const after = line.slice(end, end + CONTEXT_CHARACTERS);
     const isQuotedLiteral = /["']$/.test(before) && /^["']/.test(after);
-    if (isQuotedLiteral) continue;
+    // An underscore within a word is part of a name in any script.
+    const isWithinName = run[0] === '_' && /[\p{L}\p{N}]$/u.test(before) && /^[\p{L}\p{N}]/u.test(after);
+    if (isQuotedLiteral || isWithinName) continue;
     let to = index;
     while (to < end && canClose(run, before, after)) {
       const depth = openers.findLastIndex(
@@ -77,5 +86,5 @@ function canOpen(run, before, after) {
  */
 function canClose(run, before, after) {
   if (run.length === 1) return BEFORE_SINGLE_CLOSER.test(before) && AFTER_SINGLE_CLOSER.test(after);
-  return /[^\s/(=]$/.test(before) && AFTER_DOUBLE_CLOSER.test(after);
+  return /[^\s/(=]$/.test(before) && !/^[\d/]/.test(after);
 }

@@ -3,7 +3,7 @@
 
 import { offlineMembers } from './channel-info.js';
 import { h, setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { byId, dialogById, fieldById, onSubmit, setStatus } from './elements.js';
 import { fold } from './irc.js';
 
 /** @import { ChatClient } from './chat-client.js' */
@@ -18,7 +18,7 @@ export class EntryDialogs {
   #chat;
   #channel = '';
   /** @type {string[]} The channels that the server has refused to create as kept channels. */
-  #unkept = [];
+  #refusedChannels = [];
   /** @type {string[]} The users to suggest for an invitation. */
   #suggestions = [];
 
@@ -30,7 +30,7 @@ export class EntryDialogs {
     byId('invite-nick').addEventListener('input', () => this.#drawSuggestions());
     onSubmit('limit-form', () => {
       dialogById('limit-dialog').close();
-      chat.join(this.#unkept, [], { keep: false });
+      chat.join(this.#refusedChannels, [], { keep: false });
     });
     onSubmit('key-form', () => {
       dialogById('key-dialog').close();
@@ -53,9 +53,9 @@ export class EntryDialogs {
    */
   offerTemporary(channel, reason) {
     const dialog = dialogById('limit-dialog');
-    this.#unkept = dialog.open ? [...this.#unkept, channel] : [channel];
-    const isOne = this.#unkept.length === 1;
-    setText(byId('limit-title'), `${this.#unkept.join(', ')} cannot be kept`);
+    this.#refusedChannels = dialog.open ? [...this.#refusedChannels, channel] : [channel];
+    const isOne = this.#refusedChannels.length === 1;
+    setText(byId('limit-title'), `${this.#refusedChannels.join(', ')} cannot be kept`);
     setText(byId('limit-reason'), reason);
     setText(byId('limit-confirm'), isOne ? 'Create a temporary channel' : 'Create temporary channels');
     if (!dialog.open) dialog.showModal();
@@ -72,7 +72,7 @@ export class EntryDialogs {
     setText(byId('invite-title'), `Invite to ${here?.name}`);
     fieldById('invite-nick').value = '';
     this.#drawSuggestions();
-    showInviteStatus('', false);
+    setStatus('invite-note', '');
     dialogById('invite-dialog').showModal();
     byId('invite-nick').focus();
   }
@@ -93,16 +93,16 @@ export class EntryDialogs {
     const field = fieldById('invite-nick');
     const submitted = field.value;
     const names = readNames(submitted);
-    if (names.length === 0) return showInviteStatus('Type one or more names.', true);
-    if (names.length > MAX_INVITEES) return showInviteStatus(`Invite at most ${MAX_INVITEES} people at a time.`, true);
-    showInviteStatus('Inviting…', false);
+    if (names.length === 0) return showInviteProblem('Type one or more names.');
+    if (names.length > MAX_INVITEES) return showInviteProblem(`Invite at most ${MAX_INVITEES} people at a time.`);
+    setStatus('invite-note', 'Inviting…');
     /** @type {(Refusal | null)[]} */
     const refusals = await Promise.all(names.map((name) => new Promise((resolve) => this.#chat.invite(name, resolve))));
     const invited = names.filter((_, index) => !refusals[index]);
     const problems = new Set(refusals.flatMap((refusal) => refusal?.text ?? []));
     if (field.value === submitted) field.value = names.filter((_, index) => refusals[index]).join(', ');
     const success = `${new Intl.ListFormat('en-GB').format(invited)} ${invited.length === 1 ? 'is' : 'are'} invited.`;
-    showInviteStatus(invited.length > 0 ? success : '', false);
+    setStatus('invite-note', invited.length > 0 ? success : '');
     byId('invite-note').append(...[...problems].map((text) => h('span', { class: 'problem' }, text)));
   }
 }
@@ -116,11 +116,7 @@ function readNames(text) {
   return [...new Map(names.map((name) => [fold(name), name])).values()];
 }
 
-/**
- * @param {string} text
- * @param {boolean} isProblem
- */
-function showInviteStatus(text, isProblem) {
-  setText(byId('invite-note'), text);
-  byId('invite-note').classList.toggle('problem', isProblem);
+/** @param {string} text */
+function showInviteProblem(text) {
+  setStatus('invite-note', text, { isProblem: true });
 }

@@ -90,7 +90,7 @@ const STANDARD_REPLIES = {
   INVALID_UTF8: 'The text was rejected because it is not valid UTF-8.',
   INVALID_TARGET: 'The server cannot send messages to this name. Check the spelling, or join the channel first.',
   INVALID_TOKEN: 'Your previous session has ended. You are being signed in again.',
-  ACCOUNT_REQUIRED: 'This server needs a password: that of your account, or the one that everybody here has.',
+  ACCOUNT_REQUIRED: 'This server needs a password. Enter your account’s password, or the guest password if you have one.',
   ACCOUNT_UNKNOWN: 'You are not signed in: this nick is not registered. Check its spelling, or type /register.',
   NEED_MORE_PARAMS: 'The command needs more parameters. See /help.',
   UNKNOWN_COMMAND: 'The server does not know this command. Type /help for a list of commands.',

@@ -10,7 +10,8 @@ const REVERSE = '\x16';
 const CONTROL = /[\x00-\x08\x0b-\x1f\x7f]/;
 // Escape sequences of terminals (ECMA-48): control sequences, operating system commands, and all others.
 const TERMINAL_ESCAPE = /(?:\x1b\[|\x9b)[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]/g;
-const LINK = /(?<![a-z\d])https?:\/\/[^\s<>"'`\x00-\x1f]+/gi;
+// A URL may contain apostrophes unless it is enclosed in them. CJK punctuation ends it, as a space does.
+const LINK = /(?<=')https?:\/\/[^\s<>"'`\x00-\x1f]+|(?<![a-z\d])https?:\/\/[^\s<>"`\x00-\x1f、。，！？；：（）「」]+/gi;
 
 /**
  * Returns pieces `{ text, styles: [...], href? }`. Colours are removed: each is unreadable on the
@@ -69,7 +70,7 @@ export function plainText(text) {
 /** Returns the offsets and the target of each URL in the text, as `{ from, to, href }`. */
 export function findLinks(text) {
   return [...text.matchAll(LINK)].flatMap((match) => {
-    const url = withoutTrailingPunctuation(match[0]);
+    const url = withoutTrailingPunctuation(match[0], text[match.index - 1] === '(');
     const href = safeHref(url);
     return href === null ? [] : [{ from: match.index, to: match.index + url.length, href }];
   });
@@ -89,14 +90,15 @@ function splitLinks(span) {
 
 /**
  * Removes punctuation and closing brackets at the end, which belong to the sentence around the
- * link. A bracket that was opened within the link stays.
+ * link. A bracket that was opened within the link stays, and so does all of a URL that stands alone in parentheses.
  */
-function withoutTrailingPunctuation(url) {
+function withoutTrailingPunctuation(url, followsParenthesis) {
   const unmatched = { ')': count(url, ')') - count(url, '('), ']': count(url, ']') - count(url, '[') };
   for (let end = url.length; ; end -= 1) {
     const last = url[end - 1];
+    if (followsParenthesis && last === ')' && unmatched[last] === 1) return url.slice(0, end - 1);
     if (unmatched[last] > 0) unmatched[last] -= 1;
-    else if (!/[.,;:!?*_~]/.test(last)) return url.slice(0, end);
+    else if (!/[.,;:!?*_~']/.test(last)) return url.slice(0, end);
   }
 }
 

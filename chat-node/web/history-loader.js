@@ -17,6 +17,8 @@ import { latestContiguousHistory } from './unread.js';
 
 const CATCH_UP_LINES = 200;
 const EXCERPT_LINES = 50;
+/** Time for the server to store an invitation after delivering it. */
+const INVITATION_DELAY_MS = 1_000;
 const MESSAGE_GONE = 'That message is not available. It was deleted, or is no longer stored.';
 const HISTORY_UNREADABLE =
   'That message is not available. It is no longer stored, or the server cannot read its history at the moment.';
@@ -61,6 +63,15 @@ export class HistoryLoader {
     if (!this.#session.state().buffers.has(keyOf(name))) this.#tentativelyOpened.add(keyOf(name));
     this.#session.dispatch({ type: 'found', name });
     this.loadLatest(keyOf(name));
+  }
+
+  /**
+   * Loads the stored copy of an invitation that has just arrived. The copy has a later time, and would be unread on
+   * the user's next device unless the read marker passes it.
+   * @param {string} key
+   */
+  loadStoredInvitation(key) {
+    this.#session.setTimeout(() => this.loadLatest(key), INVITATION_DELAY_MS);
   }
 
   /**

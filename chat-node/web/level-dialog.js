@@ -1,7 +1,7 @@
 // The bell above a conversation, and the dialog in which the user chooses the conversation's notification level.
 
 import { setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { byId, dialogById, fieldById, onSubmit, setError } from './elements.js';
 import { LEVEL_LABELS } from './preferences.js';
 
 /** @import { Level } from './notification-rule.js' */
@@ -42,7 +42,7 @@ export class LevelDialog {
       fieldById(`level-${level}`).disabled = !this.#chat.preferences.supportsLevel(name, level);
     }
     byId('level-unsupported').hidden = LEVELS.every((level) => !fieldById(`level-${level}`).disabled);
-    byId('level-error').hidden = true;
+    setError('level-error', '');
     this.#dialog.showModal();
     byId(`level-${current}`).focus();
   }
@@ -50,8 +50,7 @@ export class LevelDialog {
   #save() {
     const level = LEVELS.find((each) => fieldById(`level-${each}`).checked) ?? this.#buffer.level;
     this.#chat.preferences.setLevel(this.#name, level, (problem) => {
-      setText(byId('level-error'), problem);
-      byId('level-error').hidden = problem === '';
+      setError('level-error', problem);
       if (problem === '') this.#dialog.close();
     });
   }

@@ -11,16 +11,19 @@ const STORAGE_KEY = 'chatroom.message-link';
 export class LinkNavigation {
   #chat;
   #storage;
+  #reportVisibility;
   /** The query of the link to open as soon as the client is online. */
   #pendingQuery;
 
   /**
    * @param {{ state: State, links: LinkOpener }} chat
    * @param {Storage | null} storage The tab's session storage.
+   * @param {() => void} reportVisibility Called when `isOpening` may have changed.
    */
-  constructor(chat, storage) {
+  constructor(chat, storage, reportVisibility) {
     this.#chat = chat;
     this.#storage = storage;
+    this.#reportVisibility = reportVisibility;
     this.#pendingQuery = isMessageLink(location.search) ? location.search : storage?.getItem(STORAGE_KEY);
     try {
       if (this.#pendingQuery) storage?.setItem(STORAGE_KEY, this.#pendingQuery);
@@ -30,8 +33,17 @@ export class LinkNavigation {
     document.addEventListener('click', (event) => this.#handleClick(event));
   }
 
-  /** @param {State} state */
+  /** Whether a link is being opened. The conversations that appear in the meantime must not be marked as read. */
+  get isOpening() {
+    return Boolean(this.#pendingQuery) || this.#chat.links.isOpening;
+  }
+
+  /**
+   * Must be called after the log is rendered, so that the position after a jump is known.
+   * @param {State} state
+   */
   render({ status }) {
+    this.#reportVisibility();
     this.#chat.links.jumpIfLoaded();
     if (!this.#pendingQuery || status.phase !== 'online') return;
     this.#chat.links.open(this.#pendingQuery);

@@ -5,7 +5,7 @@ import { keyOf } from './conversations.js';
 import { fold } from './irc.js';
 import { parseMessageLink } from './message-links.js';
 
-/** @import { Batch, Message, Refusal, Session } from './types.js' */
+/** @import { Session } from './types.js' */
 /**
  * @typedef {object} Chat
  * @property {(key: string) => void} select
@@ -20,6 +20,7 @@ export class LinkOpener {
   #chat;
   /** @type {{ bufferId?: symbol, msgid: string } | null} The jump to make once the conversation is loaded. */
   #pendingJump = null;
+  #isFindingConversation = false;
 
   /**
    * @param {Session} session
@@ -30,6 +31,12 @@ export class LinkOpener {
     this.#chat = chat;
   }
 
+  /** Whether a link is being opened, and the jump to its message has not started yet. */
+  get isOpening() {
+    const { buffers, active } = this.#session.state();
+    return this.#isFindingConversation || this.#pendingJump?.bufferId === buffers.get(active)?.id;
+  }
+
   /**
    * Opens a link, or tells the user why it cannot be opened.
    * @param {string} query The query of the link's URL.
@@ -37,7 +44,9 @@ export class LinkOpener {
   async open(query) {
     const link = parseMessageLink(query);
     if (!link) return this.#showProblem('The link is incomplete. Ask its sender to copy it again.');
+    this.#isFindingConversation = true;
     const problem = await (link.channel ? this.#openChannel(link.channel) : this.#openDirect(link.participants));
+    this.#isFindingConversation = false;
     if (problem) return this.#showProblem(problem);
     const { buffers, active } = this.#session.state();
     this.#pendingJump = { bufferId: buffers.get(active)?.id, msgid: link.msgid };
@@ -60,17 +69,17 @@ export class LinkOpener {
    * @returns {Promise<string | undefined>} The problem, if there is one.
    */
   async #openChannel(name) {
-    const { state } = this.#session;
+    const { state, askAsync } = this.#session;
     const isJoined = () => state().buffers.get(keyOf(name))?.joined;
     // JOIN would create a missing channel, so TOPIC checks that the channel exists. Its response also follows the
     // responses to the automatic joins of a new session.
-    const lookup = await this.#ask({ command: 'TOPIC', params: [name] });
+    const lookup = await askAsync({ command: 'TOPIC', params: [name] });
     if (!isJoined()) {
       if (lookup.refusal?.temporary) return lookup.refusal.text;
       if (lookup.refusal?.code === ERR_NOSUCHCHANNEL) {
         return `${name} no longer exists, or is secret. If it is secret, join it and open the link again.`;
       }
-      const { refusal } = await this.#ask(joinLines(state(), [name])[0]);
+      const { refusal } = await askAsync(joinLines(state(), [name])[0]);
       if (refusal) return refusal.text;
     }
     this.#chat.select(keyOf(name));
@@ -81,25 +90,18 @@ export class LinkOpener {
    * @returns {Promise<string | undefined>} The problem, if there is one.
    */
   async #openDirect(participants = []) {
-    const { account, nick } = this.#session.state();
+    const { state, askAsync } = this.#session;
+    const { account, nick } = state();
     const names = participants.map(fold);
     const ownIndex = names.indexOf(fold(names.includes(fold(account)) ? account : nick));
     if (ownIndex < 0) {
       return `Only ${participants.join(' and ')} can read it. If you are one of them, sign in and open the link again.`;
     }
     const peer = participants[1 - ownIndex];
-    const { refusal, batch } = await this.#ask({ command: 'CHATHISTORY', params: ['LATEST', peer, '*', '1'] });
+    const { refusal, batch } = await askAsync({ command: 'CHATHISTORY', params: ['LATEST', peer, '*', '1'] });
     if (refusal && refusal.code !== 'INVALID_TARGET') return refusal.text;
     if (!batch?.messages.length) return `You have no stored conversation with ${peer}.`;
     this.#chat.openDirect(peer);
-  }
-
-  /**
-   * @param {Message} message
-   * @returns {Promise<{ refusal: Refusal | null, batch?: Batch }>}
-   */
-  #ask(message) {
-    return new Promise((resolve) => this.#session.ask(message, (refusal, batch) => resolve({ refusal, batch })));
   }
 
   /** @param {string} problem */

@@ -56,7 +56,7 @@ export class LogView {
     const day = new Date().toDateString();
     const switched = state.active !== this.#drawnKey;
     const isSame = buffer === this.#drawnBuffer && excerpt === this.#drawnExcerpt && day === this.#drawnDay;
-    if (!switched && isSame && state.jump === this.#doneJump) return;
+    if (!switched && isSame && state.jump === this.#doneJump) return this.#reportPosition();
     const addsOldRows = this.#drawnBuffer?.loading === 'before' || Boolean(this.#drawnBuffer?.reloading);
     this.#log.setAttribute('aria-busy', String(switched || addsOldRows || excerpt !== this.#drawnExcerpt));
     if (switched) this.#leaveConversation(state);
@@ -131,7 +131,7 @@ export class LogView {
   #jump(jump, items) {
     if (jump === this.#doneJump) return;
     const element = jump && this.#drawnRows.get(findMessage(items, jump.msgid)?.key)?.element;
-    if (jump && !element) return;
+    if (jump && !element && this.#chat.state.excerpt) return;
     this.#doneJump = jump;
     this.#rows.querySelector('[data-found]')?.removeAttribute('data-found');
     if (!element) return;
@@ -216,10 +216,17 @@ export class LogView {
 
   #drawToBottom() {
     this.#toBottom.hidden = this.#atBottom;
-    if (this.#drawnKey === this.#chat.state.active) this.#chat.setScrolledBack(!this.#atBottom);
+    this.#reportPosition();
     const text =
       this.#newBelow === 0 ? 'Latest' : `${this.#newBelow} new ${this.#newBelow === 1 ? 'message' : 'messages'}`;
     setText(document.getElementById('to-bottom-text'), this.#drawnExcerpt ? 'Back to the present' : text);
+  }
+
+  /** While the target of a jump is loading, the log may briefly be at its end. That does not count as reading. */
+  #reportPosition() {
+    const { active, excerpt, jump } = this.#chat.state;
+    const isJumping = Boolean(excerpt) || jump !== this.#doneJump;
+    if (this.#drawnKey === active) this.#chat.setScrolledBack(isJumping || !this.#atBottom);
   }
 
   #loadMore() {

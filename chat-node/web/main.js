@@ -114,7 +114,7 @@ const notifications = new Notifications(findStorage('localStorage'), (key, msgid
 const settings = new SettingsDialog(chat, notifications);
 const levels = new LevelDialog(chat);
 const search = new SearchDialog(chat);
-const links = new LinkNavigation(chat, findStorage('sessionStorage'));
+const links = new LinkNavigation(chat, findStorage('sessionStorage'), reportVisibility);
 const transcript = new TranscriptDialog(chat);
 const entry = new EntryDialogs(chat);
 const account = new AccountDialog(chat, (nick, password) => {
@@ -227,8 +227,9 @@ function clearIfForgotten() {
 }
 
 /** Adapts the login form to the room. */
-function prepareLogin({ channels, identityProvider, accountRequired, hasTls, refusesPage }) {
+function prepareLogin({ channels, identityProvider, accountRequired, registrationClosed, hasTls, refusesPage }) {
   isRefused = refusesPage;
+  if (accountRequired) byId('door-lead').textContent = 'Sign in to continue.';
   if (channels.length > 0) proposedChannels = channels.slice(0, MAX_PROPOSED_CHANNELS).join(', ');
   chat.takesPasswords = IS_ENCRYPTED || !hasTls;
   if (!chat.takesPasswords) {
@@ -238,7 +239,11 @@ function prepareLogin({ channels, identityProvider, accountRequired, hasTls, ref
     return;
   }
   byId('provider-button').hidden = !identityProvider;
-  byId('door-register').hidden = accountRequired;
+  byId('door-register').hidden = Boolean(accountRequired || registrationClosed);
+  if (accountRequired && !identityProvider) {
+    byId('more').open = true;
+    byId('more').querySelector('summary').hidden = true;
+  }
   for (const id of ['provider-button', 'account-provider']) byId(id).textContent = `Sign in with ${identityProvider}`;
   if (identityProvider && accountRequired) {
     // What most people need comes first.
@@ -354,7 +359,7 @@ for (const element of document.querySelectorAll('[data-icon]')) element.prepend(
 new Keyboard({ chat, dialogs, composer, drawers, log, search });
 
 function reportVisibility() {
-  chat.setVisible(!document.hidden && document.hasFocus());
+  chat.setVisible(!document.hidden && document.hasFocus() && !links.isOpening);
 }
 
 for (const type of ['focus', 'blur']) window.addEventListener(type, reportVisibility);

@@ -29,10 +29,14 @@ import { splitCode } from './message-text.js';
 /** @type {Record<string, number>} */
 const STYLE_FLAGS = { bold: 1, italic: 2, underline: 4, strike: 8, mono: 16 };
 const SYNTAX_FLAG = 32;
-const QUOTE_PREFIX = /^>(?: |$)/;
+const QUOTE_PREFIX = /^>(?: |$|(?=\p{L}))/u;
 const LIST_PREFIX = /^([ \t]{0,12})(?:([-*•])|(0|[1-9]\d{0,2})[.)]) +(?=\S)/;
-/** Matches `[label](target)`. The label may contain one level of brackets, and the target one level of parentheses. */
-const LABELED_LINK = /\[((?:[^[\]]|\[[^[\]]*\]){1,300})\]\((https?:\/\/(?:[^\s()<>`\0]|\([^\s()<>`\0]*\))+)\)/gi;
+/**
+ * Matches `[label](target)` and `[label](target "title")`. The label may contain one level of brackets, and the target
+ * one level of parentheses.
+ */
+const LABELED_LINK =
+  /\[((?:[^[\]]|\[[^[\]]*\]){1,300})\]\((https?:\/\/(?:[^\s()<>`\0]|\([^\s()<>`\0]*\))+)(?: "[^"]*")?\)/gi;
 
 /**
  * Parses a message. Concatenating all spans yields the text without its control characters.

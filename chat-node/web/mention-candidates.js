@@ -9,7 +9,7 @@ import { fold } from './irc.js';
 const MAX_RECENT_AUTHORS = 20;
 /** @type {Candidate[]} */
 const BROADCASTS = [
-  { name: 'here', note: 'everybody active', isBroadcast: true },
+  { name: 'here', note: 'members who are online', isBroadcast: true },
   { name: 'channel', note: 'all members', isBroadcast: true },
 ];
 
@@ -33,7 +33,7 @@ export function mentionCandidates(state) {
   }
   const nicks = [...others.values()].map(({ nick }) => nick).sort();
   const renamed = [...others.values()].flatMap(({ nick, account }) =>
-    account && !buffer.members.has(fold(account)) ? [{ name: account, note: `here as ${nick}` }] : [],
+    account && !buffer.members.has(fold(account)) ? [{ name: account, note: `online as ${nick}` }] : [],
   );
   return [
     ...[...new Set([...authors, ...nicks])].map((name) => ({ name, note: '' })),

@@ -23,6 +23,8 @@ const EMPHASIS = new RegExp(
 );
 /** Matches a URL with a scheme, or a host name with a path. CJK punctuation ends a URL, as a space does. */
 const URL_PATTERN = /(?<![\w.+-])[\w.+-]+(?::\/|\.[a-z]{2,24})\/[^\s<>"、。，！？；：（）「」]*/gi;
+/** Matches the target of `[label](target)`, which text may follow without a space. */
+const LINK_TARGET = /\]\(https?:\/\/[^\s()]*\)/gi;
 const EMAIL_ADDRESS = /(?<![\w.+-])[\w.+-]*\w@[\w-]+\.[a-z0-9][\w.-]*/gi;
 const FULL_WIDTH_ASCII = /[\uff01-\uff5e]/g;
 const FULL_WIDTH_OFFSET = 0xfee0;
@@ -53,6 +55,7 @@ function proseOf(text) {
   const prose = splitCode(plainText(text))
     .map((piece) => (piece.kind === 'text' ? piece.text : ' '))
     .join('')
+    .replace(LINK_TARGET, '] ')
     .replace(URL_PATTERN, ' ')
     .replace(FULL_WIDTH_ASCII, (character) => String.fromCharCode(character.charCodeAt(0) - FULL_WIDTH_OFFSET))
     .replace(EMAIL_ADDRESS, ' ')

@@ -41,7 +41,8 @@ export function bodyElement({ text = '', from = '' }, join) {
   /** @type {OpenList[]} */
   let lists = [];
   for (const block of parseMessage(text, from)) {
-    const startsOrEndsQuote = Boolean(block.isQuoted) === (parent === body);
+    const isInQuote = parent !== body;
+    const startsOrEndsQuote = Boolean(block.isQuoted) !== isInQuote;
     if (startsOrEndsQuote) parent = block.isQuoted ? body.appendChild(h('blockquote')) : body;
     if (startsOrEndsQuote || !block.listItem) lists = [];
     const line = block.listItem ? appendListItem(parent, lists, block.listItem) : parent;

@@ -1,5 +1,6 @@
 // Creates the parts of a message's row: its quote, its reactions, and the button that expands it.
 
+import { isHook } from './authors.js';
 import { h, icon, tint } from './dom.js';
 import { displayedText } from './markup.js';
 import { isLong } from './message-text.js';
@@ -12,6 +13,8 @@ import { isLong } from './message-text.js';
  */
 
 const MAX_QUOTE_CHARACTERS = 200;
+/** Matches the URL in `label (URL)`, the form in which the server writes a hook's links. */
+const HOOK_LINK_TARGET = / \(https?:\/\/\S+\)/g;
 const MISSING_QUOTES = {
   deleted: 'Deleted message',
   ignored: 'Message of somebody you ignore',
@@ -69,8 +72,10 @@ export function excerptOf(text, from) {
  * @param {string} text
  * @param {string} [from] The author.
  */
-export function singleLinePreview(text, from) {
-  const characters = [...displayedText(text, from).replace(/\s+/g, ' ').trim()];
+export function singleLinePreview(text, from = '') {
+  const displayed = displayedText(text, from);
+  const summary = isHook(from) ? displayed.replace(HOOK_LINK_TARGET, '') : displayed;
+  const characters = [...summary.replace(/\s+/g, ' ').trim()];
   return characters.slice(0, MAX_QUOTE_CHARACTERS).join('') + (characters.length > MAX_QUOTE_CHARACTERS ? '…' : '');
 }
 

@@ -1,6 +1,7 @@
 // Opens, updates and closes notifications as messages become unread, are corrected, and are read. No DOM.
 
 import { lastMessageTime } from './read-markers.js';
+import { redactedIds } from './shown-items.js';
 import { unreadMessages } from './unread.js';
 
 /** @import { Buffer, Shown, State } from './types.js' */
@@ -79,6 +80,7 @@ export class NotificationTracker {
     if (!isOnline) return;
     const latest = notifying
       .filter(({ item, time }) => time > tracked.handledUpTo && (item.live || time > this.#disconnectedAt))
+      .filter(({ item }) => !isUnconfirmedCorrection(item, buffer))
       .sort((a, b) => a.time - b.time)
       .at(-1);
     if (!latest) return;
@@ -88,6 +90,18 @@ export class NotificationTracker {
     tracked.open = handle && { item: latest.item, handle };
     tracked.handledUpTo = latest.time;
   }
+}
+
+/**
+ * Returns whether a message claims to correct one that is not loaded. It looks like a new message until the redaction
+ * of the earlier version arrives.
+ * @param {Shown} item
+ * @param {Buffer} buffer
+ */
+function isUnconfirmedCorrection({ replaces, versions }, { items }) {
+  const replaced = replaces?.at(-1);
+  if (!replaced || versions) return false;
+  return !redactedIds(items).has(replaced) && !items.some(({ msgid }) => msgid === replaced);
 }
 
 /**

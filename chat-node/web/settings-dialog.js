@@ -2,7 +2,7 @@
 
 import { maskDisplayName } from './authors.js';
 import { h, reconcile, setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { byId, dialogById, fieldById, onSubmit, setError } from './elements.js';
 import { LEVEL_LABELS, levelOf } from './preferences.js';
 
 /** @import { Notifications } from './notifications.js' */
@@ -143,7 +143,6 @@ export class SettingsDialog {
 
   /** @param {string} problem */
   #showError(problem) {
-    setText(byId('settings-error'), problem);
-    byId('settings-error').hidden = problem === '';
+    setError('settings-error', problem);
   }
 }

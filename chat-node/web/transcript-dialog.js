@@ -2,7 +2,7 @@
 
 import { keyOf } from './conversations.js';
 import { h, setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { byId, dialogById, fieldById, onSubmit, setStatus } from './elements.js';
 import { formatJsonLines, formatMarkdown, REACTIONS_OMITTED } from './transcript-formats.js';
 import { countMessages } from './transcript-loader.js';
 
@@ -99,12 +99,10 @@ function readTime(id) {
 
 /** @param {string} text */
 function showStatus(text) {
-  setText(byId('transcript-note'), text);
-  byId('transcript-note').classList.remove('problem');
+  setStatus('transcript-note', text);
 }
 
 /** @param {string} text */
 function showProblem(text) {
-  setText(byId('transcript-note'), `Nothing was downloaded. ${text}`);
-  byId('transcript-note').classList.add('problem');
+  setStatus('transcript-note', `Nothing was downloaded. ${text}`, { isProblem: true });
 }

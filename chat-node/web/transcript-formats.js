@@ -37,7 +37,7 @@ export function formatJsonLines({ conversation, messages }) {
 }
 
 /**
- * Each message is a heading followed by a block quote. The text is parsed and written anew with escapes, so that it
+ * Each message is a heading followed by a block quote. The text is parsed and written again with escapes, so that it
  * cannot leave its quote, or contain headings, images or HTML.
  * @param {Transcript} transcript
  */
@@ -84,11 +84,12 @@ function formatBody(blocks) {
   return blocks.flatMap(({ spans, isCode, isQuoted, listItem }, index) => {
     const previous = blocks[index - 1];
     const quote = isQuoted ? '> ' : '';
-    const continues = !previous?.isQuoted === !isQuoted && !previous?.listItem === !listItem;
+    const hasSameQuoting = Boolean(previous?.isQuoted) === Boolean(isQuoted);
+    const continuesBlock = hasSameQuoting && Boolean(previous?.listItem) === Boolean(listItem);
     // Without a blank line, Markdown would add this line to the preceding list item or quote.
-    const separator = previous && !continues ? [previous.isQuoted ? quote : ''] : [];
+    const separator = previous && !continuesBlock ? [previous.isQuoted ? quote : ''] : [];
     if (isCode) return [...separator, ...formatCodeBlock(textWithoutSyntax(spans))];
-    const outerIndents = continues && listItem ? indents.filter((indent) => indent < listItem.indent) : [];
+    const outerIndents = continuesBlock && listItem ? indents.filter((indent) => indent < listItem.indent) : [];
     indents = listItem ? [...outerIndents, listItem.indent] : [];
     const marker = listItem ? '    '.repeat(outerIndents.length) + listMarker(listItem) : '';
     const hardBreak = index < blocks.length - 1 ? '  ' : '';

@@ -7,7 +7,7 @@ import { keyOf } from './conversations.js';
 import { lineItem } from './message-items.js';
 import { isChange, isMessage, shownItems, withoutRedacted } from './shown-items.js';
 
-/** @import { Batch, Item, Refusal, Session, Shown } from './types.js' */
+/** @import { Batch, Item, Session, Shown } from './types.js' */
 /**
  * @typedef {object} Range
  * @property {string} conversation
@@ -96,17 +96,14 @@ export class TranscriptLoader {
    * @param {(status: string) => void} showProgress
    */
   async #loadPage(conversation, cursor, signal, showProgress) {
-    const { ask, setTimeout } = this.#session;
+    const { askAsync, setTimeout } = this.#session;
     const request = { command: 'CHATHISTORY', params: ['AFTER', conversation, cursor, String(this.#pageSize)] };
     for (let attempt = 1; ; attempt += 1) {
-      /** @type {{ refusal: Refusal | null, batch?: Batch }} */
-      const { refusal, batch } = await new Promise((resolve) => {
-        ask(request, (refusal, batch) => resolve({ refusal, batch }));
-      });
+      const { refusal, batch } = await askAsync(request);
       signal.throwIfAborted();
       if (batch) return batch;
       if (refusal?.code === 'INVALID_TARGET') {
-        throw new Error(`You are not in a conversation with ${conversation}. Join it and try again.`);
+        throw new Error(`You cannot read the history of ${conversation}. If it is a channel, join it and try again.`);
       }
       if (attempt === MAX_ATTEMPTS) {
         throw new Error(refusal?.temporary ? refusal.text : 'The server cannot read the history. Try again later.');

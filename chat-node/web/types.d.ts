@@ -231,6 +231,8 @@ export interface Session {
   request(message: Message, key: string, context?: object): void;
   /** Sends a request. Calls `answer` once: with the response's first line or batch, or with an error on disconnect. */
   ask(message: Message, answer: Answer): void;
+  /** Like `ask`, but returns a promise. */
+  askAsync(message: Message): Promise<{ refusal: Refusal | null; batch?: Batch }>;
   /**
    * Sends a request. Resolves to the first line of the response that is an error or has one of the commands in
    * `results`, or to null on disconnect. The caller has to present that line to the user.

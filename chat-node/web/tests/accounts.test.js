@@ -48,6 +48,15 @@ test('account commands open their form, and anything after them is treated as a 
   assert.ok(chat.isSecret('/ns identify secret'));
 });
 
+test('/oper needs no password, and defaults to the own account', () => {
+  const page = signedIn();
+  for (const command of ['/oper', '/oper ann']) {
+    page.chat.submit(command);
+    assert.deepEqual(page.sent('OPER')[0]?.params, ['ann']);
+  }
+  assert.ok(page.chat.isSecret('/oper ann secret'));
+});
+
 test('a new password must be one that the server stores unchanged', () => {
   for (const password of ['12345678', 'two  words', 'ä'.repeat(150)]) assert.equal(checkNewPassword(password), '');
   for (const password of ['1234567', ' 12345678', '12345678 ', 'ä'.repeat(151)]) assert.ok(checkNewPassword(password));

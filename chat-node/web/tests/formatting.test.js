@@ -21,6 +21,12 @@ test('punctuation around a link is not part of it', () => {
   assert.deepEqual(links('<https://a.example> "https://b.example"'), ['https://a.example', 'https://b.example']);
 });
 
+test('a link ends where its author meant it to', () => {
+  assert.deepEqual(links('logs (http://x/?q=a*), doc (http://x/a_)'), ['http://x/?q=a*', 'http://x/a_']);
+  assert.deepEqual(links("http://x/?g=(from:'now') ['http://y','b']"), ["http://x/?g=(from:'now')", 'http://y']);
+  assert.deepEqual(links('请看http://x/文档，然后重启'), ['http://x/文档']);
+});
+
 test('parsing keeps every character of the text', () => {
   for (const text of ['a <b>bold</b> & https://x.example/?a=1&b=2!', '', 'plain', 'https://x.example']) {
     assert.equal(

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 import { parseMessage } from '../markup.js';
+import { singleLinePreview } from '../message-parts.js';
 import { isLong } from '../message-text.js';
 
 /** Describes what is displayed, with `{attributes|text}` for each styled or linked span. */
@@ -27,6 +28,9 @@ test('Markdown is rendered', () => {
     ['**Impact:** _see max_age_ms_', '{bold|Impact:} {italic|see max_age_ms}'],
     ['**run `a **b**`**', '{bold|run }{bold,mono|a **b**}'],
     ['这是**重点**吗 *🔥* **/var is full**', '这是{bold|重点}吗 {italic|🔥} {bold|/var is full}'],
+    ['这是*重点*吗 🔥*a*✅ ¿*b*? **pod**s', '这是{italic|重点}吗 🔥{italic|a}✅ ¿{italic|b}? {bold|pod}s'],
+    ['>a\n>引用', 'QUOTE a\nQUOTE 引用'],
+    ['[a](http://x "The title")', '{http://x/|a}'],
     ['> a\n> - b\n  * c\n7. d', 'QUOTE a\nQUOTE ITEM b\nITEM c\nITEM7 d'],
     ['a\n```sh\n- *b*\n```\n- c', 'a\nCODE - *b*ITEM c'],
     ['[a](http://x/a_(b)),[**c**](http://y)', '{http://x/a_(b)|a},{bold,http://y/|c}'],
@@ -40,7 +44,7 @@ test('Markdown is rendered', () => {
 
 test('identifiers, patterns, arithmetic and unsafe links stay as they are', () => {
   for (const text of [
-    'snake_case_name __init__.py __name__ _private_var _a.b_c',
+    'snake_case_name __init__.py __name__ _private_var _a.b_c 报告_最终_版本',
     '2*3*4, 2 * 3 * 4, 2**3**4, (a)*b*(c), a ** b ** c',
     'rm *.log *.tmp foo* **/*.js src/**/a/** *-prod dev-* *_test.go test_*',
     "find -name '*foo*' *bar*.txt",
@@ -60,6 +64,11 @@ test('a hook has only IRC formatting, code and URLs', () => {
     '- {bold|a }{bold,mono|b}{bold| c} **d** [e]({http://x/|http://x})',
   );
   assert.equal(isLong({ text: `Down (http://x/${'a'.repeat(3_000)})`, from: 'alerts/hook' }), false);
+});
+
+test('the preview of an alert has its text instead of its URLs', () => {
+  const text = `🔴 \x02Down\x02 (http://x/(${'a'.repeat(300)}))\ndb-1, see runbook (http://y).`;
+  assert.equal(singleLinePreview(text, 'alerts/hook'), '🔴 Down db-1, see runbook.');
 });
 
 test('no combination of markup loses or repeats a character', () => {

@@ -114,6 +114,25 @@ test('an invitation that is delivered and stored counts once, until its channel 
   assert.deepEqual([after(':ann!u@h JOIN #d'), page.counts('bob')], [[], [0, 0]]);
 });
 
+test('reading an invitation also marks its stored copy as read, which a later device would load', () => {
+  const page = new FakeChannel();
+  page.chat.openDirect('bob');
+  page.serveHistory([]);
+  page.deliver(line(1, 'bob', 'INVITE ann #d'));
+  const copy = line(2, 'bob', 'NOTICE ann :I have invited you', '+chatroom.dev/invite=#d');
+  for (const request of page.sent('CHATHISTORY')) page.answer(request, 'chathistory bob', [copy]);
+  assert.deepEqual(page.sent('MARKREAD').at(-1)?.params, ['bob', `timestamp=${timeOf(2)}`]);
+});
+
+test('an edit of an old message that is not loaded does not notify, but a forged edit does', () => {
+  const { page, after } = inBackground();
+  page.prefer('NOTIFY #c all');
+  after(said(50, 'bob', 'read'), `:s MARKREAD #c timestamp=${timeOf(50)}`);
+  assert.deepEqual(after(corrected(51, 'bob', 'typo fixed', 1)), []);
+  assert.deepEqual(after(redacted(52, 'bob', 1)), []);
+  assert.deepEqual(after(corrected(53, 'eve', 'forged', 50)), ['forged']);
+});
+
 test('levels are set with NOTIFY, or with MUTE in a room that has no levels', () => {
   const page = new FakeChannel();
   const { preferences } = page.chat;

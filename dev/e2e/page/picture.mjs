@@ -4,35 +4,42 @@
 
 import path from 'node:path';
 
+import { register, registered } from './account.mjs';
 import { Browser, findChromium } from './browser.mjs';
+import { declareHook, postAlert, postToHook } from './hook.mjs';
 import { reads, useTool } from './messages.mjs';
 import { World } from './world.mjs';
 
 const [program, picture] = process.argv.slice(2).map((file) => path.resolve(file));
 if (!picture) throw new Error('usage: node dev/e2e/page/picture.mjs CHAT_NODE PICTURE');
 
-const CHANNEL = '#lounge';
+const CHANNEL = '#alerts';
 const browser = await Browser.launch(findChromium());
 const world = new World({ browser, program });
 try {
-  await world.node.start();
-  const ann = await world.joined('ann', CHANNEL, { width: 1120, height: 600 });
+  await world.node.start({
+    chat: { channels: [{ name: CHANNEL, topic: 'Production alerts' }], history: { maxAge: '365d' } },
+    hooks: [declareHook(world, CHANNEL)],
+  });
+  const ann = await world.joined('ann', '#general', { width: 1120, height: 680 });
+  await register(ann);
+  (await registered(world, 'dan', CHANNEL)).send('QUIT');
   const bob = await world.guest('bob', CHANNEL);
   const cat = await world.joined('cat', CHANNEL);
-  await ann.hasPeople(3);
-  await ann.say('/topic Release 0.2 · rollout on Friday');
-  await ann.say('The new nodes are up. Did anybody notice the rollout?');
-  bob.send(`PRIVMSG ${CHANNEL} :No. My client moved to another node and missed nothing.`);
-  await ann.isTold('missed nothing');
-  await cat.say(
-    'Same here. `kubectl` agrees:\n```\nNAME     READY   STATUS    RESTARTS\nchat-0   1/1     Running   0\n```',
-  );
-  await ann.isTold('Same here.');
-  await useTool(ann, 'No. My client', 'reply');
-  await ann.say('Then let us scale to five nodes.');
-  await useTool(cat, 'Then let us', 'react');
+  for (const channel of ['#inc-42', CHANNEL]) {
+    await ann.say(`/join ${channel}`);
+    await ann.isIn(channel);
+  }
+  await reads(ann, '.person.offline .person-nick', 'dan');
+  await postAlert(world, 'firing');
+  await cat.say('@ann the **WAL archive** is stuck:\n```\narchive command failed with exit code 1\n```');
+  await useTool(ann, '@ann', 'reply');
+  await ann.say('The bucket’s key had expired. I have replaced it, details in #inc-42.');
+  await useTool(cat, 'The bucket', 'react');
   await cat.page.click('#message-menu [data-reaction="🚀"]');
   await reads(ann, '.reaction-sign', '🚀');
+  await postToHook(world, { attachments: [{ color: 'good', title: '[RESOLVED] DiskFull (db-1 critical)' }] });
+  await ann.isTold('RESOLVED');
   await ann.page.hover('#say');
   bob.send('PRIVMSG ann :Do you have a minute?');
   await ann.page.until('the direct message is counted', () => document.querySelector('.tab.meant .badge'));

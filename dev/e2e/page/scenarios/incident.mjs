@@ -5,14 +5,14 @@ import fs from 'node:fs';
 import path from 'node:path';
 
 import { PASSWORD, submitAccountForm } from '../account.mjs';
+import { declareHook, postAlert } from '../hook.mjs';
 import { copyLink, hasBadge, hasDraft, isInView, push, reads, useMenu, useTool } from '../messages.mjs';
 import { clickNotification, hasNotifications, recordNotifications, setFocused } from '../notifications.mjs';
 import { review } from '../review.mjs';
-import { PATIENCE_MS, until } from '../wait.mjs';
+import { until } from '../wait.mjs';
 
 const ALERTS = '#alerts';
 const INCIDENT = '#inc-42';
-const HOOK_TOKEN = 'incident-test-token-0123456789';
 const DAY_MS = 86_400_000;
 const CALL = '@here checkout is down, who can look?';
 const CAUSE = 'The cause is a **full disk** on db-1';
@@ -142,38 +142,13 @@ async function readRecord(world, cyd) {
 
 /** Restarts the node with a hook. Returns an IRC client in the alert channel, which sees when sessions end. */
 async function startRoom(world) {
-  const tokenFile = path.join(world.node.folder, 'hook-token');
-  fs.writeFileSync(tokenFile, HOOK_TOKEN);
   await world.node.stop('SIGTERM');
   await world.node.start({
     resumeWindow: '2s',
     chat: { channels: [{ name: ALERTS, topic: 'Production alerts' }], history: { maxAge: '365d' } },
-    hooks: [{ name: 'alertmanager', channel: ALERTS, tokenFile }],
+    hooks: [declareHook(world, ALERTS)],
   });
   return world.guest('otto', ALERTS);
-}
-
-/** Posts the payload of Alertmanager's Slack receiver, with its default title. */
-async function postAlert(world, status) {
-  const title = `[${status === 'firing' ? 'FIRING:1' : 'RESOLVED'}] DiskFull (db-1 critical)`;
-  const link = 'http://alertmanager.example.org:9093/#/alerts?receiver=chat';
-  const attachment = {
-    title,
-    title_link: link,
-    text: 'The volume `pg_wal` of *db-1* is 99% full.',
-    fallback: `${title} | ${link}`,
-    callback_id: '',
-    footer: '',
-    color: status === 'firing' ? 'danger' : 'good',
-    mrkdwn_in: ['fallback', 'pretext', 'text'],
-  };
-  const response = await fetch(`${world.node.address}hooks/${HOOK_TOKEN}`, {
-    method: 'POST',
-    headers: { 'Content-Type': 'application/json' },
-    body: JSON.stringify({ username: 'AlertManager', attachments: [attachment] }),
-    signal: AbortSignal.timeout(PATIENCE_MS),
-  });
-  assert.deepEqual([response.status, await response.text()], [200, 'ok']);
 }
 
 async function createAccount(world, nick, display) {

@@ -8,12 +8,14 @@ import * as accountForms from './account-forms.mjs';
 import * as accounts from './accounts.mjs';
 import * as attention from './attention.mjs';
 import * as calls from './calls.mjs';
+import * as closedRooms from './closed-rooms.mjs';
 import * as corrections from './corrections.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
 import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
 import * as incident from './incident.mjs';
+import * as jumps from './jumps.mjs';
 import * as keptChannels from './kept-channels.mjs';
 import * as longMessages from './long-messages.mjs';
 import * as lostEcho from './lost-echo.mjs';
@@ -52,6 +54,8 @@ export const scenarios = [
   accounts,
   accountForms,
   renamedAccount,
+  closedRooms.team,
+  closedRooms.withGuests,
   keptChannels.desktop,
   keptChannels.phone,
   keptChannels.limit,
@@ -79,6 +83,7 @@ export const scenarios = [
   search,
   markup,
   messageLinks,
+  jumps,
   transcript,
   peace,
   writing,

@@ -93,6 +93,8 @@ export const phone = {
     await hal.page.until('the restriction is loaded', () => document.getElementById('restrict-broadcasts').checked);
     await hal.page.write('#say', '@here help');
     await reads(hal, '#say-hint', 'Your @here or @channel will notify nobody: this channel restricts them.');
+    await page.tap('#restrict-broadcasts');
+    await reads(hal, '#say-hint', '');
   },
 };
 

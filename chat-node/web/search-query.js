@@ -5,6 +5,8 @@ import { foldForSearch } from './search-folding.js';
 
 /** The quotation marks that keyboards of phones and of other languages produce. */
 const QUOTATION_MARKS = /[“”„‟«»‹›「」『』｢｣《》〝〞〟＂]/g;
+/** The sentence punctuation and wildcards that the server ignores around an unquoted word. */
+const SURROUNDING_PUNCTUATION = /^[*'‘’‚(（¿¡]+|[*'‘’)）.,:;?!…。、，：；？！\u060c\u061f]+$/g;
 /** Scripts in which a word may start or end at any character. */
 const UNSPACED = ['Han', 'Hiragana', 'Katakana', 'Hangul', 'Thai', 'Lao', 'Tibetan', 'Myanmar', 'Khmer'];
 const WORD_CHARACTER = `[^\\p{P}\\p{S}\\p{Z}${UNSPACED.map((script) => `\\p{scx=${script}}`).join('')}]`;
@@ -64,15 +66,17 @@ function findMatches(characters, terms) {
   const text = folded.join('');
   const matches = characters.map(() => false);
   for (const term of terms) {
-    const wanted = foldForSearch(term.replaceAll('"', '')).trim();
+    const isWord = !term.startsWith('"') && /[\p{L}\p{N}]/u.test(term);
+    const bare = term.replaceAll(isWord ? SURROUNDING_PUNCTUATION : '"', '');
+    const wanted = foldForSearch(bare).trim();
     if (wanted === '') continue;
-    const isClosedPhrase = term.endsWith('"');
+    const isPrefix = term.endsWith(bare) || term.endsWith('*');
     const isVersion = /^\d+\.\d/.test(wanted);
     for (let at = text.indexOf(wanted); at >= 0; at = text.indexOf(wanted, at + 1)) {
       const end = at + wanted.length;
       // A version may follow a letter, as in "v1.2.3".
       const canStart = isVersion ? !/\d/.test(text.charAt(at - 1)) : !isWithinWord(text, at);
-      const canEnd = !isClosedPhrase || !isWithinWord(text, end);
+      const canEnd = isPrefix || !isWithinWord(text, end);
       if (canStart && canEnd) matches.fill(true, owners[at], owners[end] ?? characters.length);
     }
   }

@@ -21,12 +21,30 @@ const MAX_REFERRING_RESULTS: usize = 500;
 /// languages use the marks in opposite ways. Single curly quotes are excluded, since they are also apostrophes.
 const QUOTATION_MARKS: &str = "\"“”„‟«»‹›「」『』｢｣《》〝〞〟＂";
 
+/// Sentence punctuation and wildcards that are ignored before an unquoted word.
+const LEADING_PUNCTUATION: &str = "*'‘’‚(（¿¡";
+/// Sentence punctuation and wildcards that are ignored after an unquoted word.
+const TRAILING_PUNCTUATION: &str = "*'‘’)）.,:;?!…。、，：；？！\u{60c}\u{61f}";
+
 /// A word or quoted phrase that a message must contain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Phrase {
     pub text: String,
-    /// Whether a match may end in the middle of a word. A closing quotation mark rules that out.
+    /// Whether a match may end in the middle of a word. Closing punctuation rules that out.
     pub is_prefix: bool,
+}
+
+impl Phrase {
+    /// Strips the punctuation around an unquoted word. A word without letters or digits, such as `:)`, is
+    /// searched as it is.
+    fn from_word(word: &str) -> Self {
+        if !word.contains(char::is_alphanumeric) {
+            return Self { text: word.to_owned(), is_prefix: true };
+        }
+        let word = word.trim_start_matches(|char| LEADING_PUNCTUATION.contains(char));
+        let text = word.trim_end_matches(|char| TRAILING_PUNCTUATION.contains(char));
+        Self { text: text.to_owned(), is_prefix: text == word || word.ends_with('*') }
+    }
 }
 
 /// A range of msgids in one shard. It has no lineage, because positions keep increasing across lineages.
@@ -134,11 +152,12 @@ fn split_phrases(text: &str) -> Vec<Phrase> {
     let mut phrases = Vec::new();
     for (index, part) in parts.iter().enumerate() {
         let is_quoted = index % 2 == 1;
-        let is_prefix = !is_quoted || index + 1 == parts.len();
-        let texts = part.split(|char: char| !is_quoted && char.is_whitespace()).map(str::trim);
-        phrases.extend(
-            texts.filter(|text| !text.is_empty()).map(|text| Phrase { text: text.to_owned(), is_prefix }),
-        );
+        if !is_quoted {
+            phrases.extend(part.split_whitespace().map(Phrase::from_word));
+        } else if !part.trim().is_empty() {
+            let is_unclosed = index + 1 == parts.len();
+            phrases.push(Phrase { text: part.trim().to_owned(), is_prefix: is_unclosed });
+        }
     }
     phrases
 }

@@ -74,6 +74,7 @@ test('queries from any keyboard are parsed and highlighted as the server matches
     ['« OPS-12 »', 'OPS-123 OPS–12.', 'OPS–12'],
     ['"OPS-12', 'OPS-123', 'OPS-12'],
     ['看「10.0.0.1」', '10.0.0.15 是10.0.0.1吗', '10.0.0.1'],
+    ['¿disk, ful* :)', 'disks disk full :)', 'disk', 'ful', ':)'],
     ['1.2.3', 'v1.2.3 11.2.3', '1.2.3'],
     ['„INFO  Starting“', 'INFO \t Starting', 'INFO Starting'],
     ["lodz strasse it's 42 버전", 'Łódź, Straße, it’s ٤٢ 새버전을', 'Łódź', 'Straße', 'it’s', '٤٢', '버전'],

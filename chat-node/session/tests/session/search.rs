@@ -97,3 +97,12 @@ fn similar_texts_are_not_found() {
         false,
     );
 }
+
+#[test]
+fn punctuation_around_a_word_is_ignored_unless_it_is_quoted() {
+    let queries =
+        ["disk, full", "¿disk full?", "disk full.", "‘disk full’", "(disk)", "ful*", "disk: full！"];
+    assert_found(&queries.map(|query| ("the disk is full", query)), true);
+    assert_found(&[("what???", "???"), ("call exit(1)", "exit(1)"), ("10.0.0.1", "10.0.")], true);
+    assert_found(&[("full", "\"full?\""), ("OPS-123", "'OPS-12'"), ("c", "c++"), ("env", ".env")], false);
+}

@@ -26,7 +26,7 @@ const REACTIONS_OMITTED_TAG: &str = "chatroom.dev/reactions-omitted";
 /// end of the history.
 const MIN_PAGE_TEXTS: usize = 50;
 
-/// Fraction of the output buffer that the reactions of a page may fill: 3 means 1/3. A response may fill half
+/// Limits the reactions of a page to a third of the output buffer. A whole response may fill half
 /// of the buffer, which leaves a sixth for the texts.
 const REACTION_BYTES_DIVISOR: usize = 3;
 
@@ -66,7 +66,7 @@ impl<Who> Request<'_, Who> {
         let mut order: Vec<usize> = (0..records.len()).collect();
         order.sort_by_key(|index| index.abs_diff(origin));
         let max_reaction_bytes = self.worker.config.limits.max_waiting_output / REACTION_BYTES_DIVISOR;
-        let mut missing_texts = records.iter().filter(|record| record.is_text()).count().min(MIN_PAGE_TEXTS);
+        let mut required_texts = records.iter().filter(|record| record.is_text()).count().min(MIN_PAGE_TEXTS);
         let mut capacity = self.reply_capacity();
         let (mut reactions, mut reaction_bytes, mut redactions) = (0, 0, 0);
         let mut page = EncodedPage::default();
@@ -75,14 +75,14 @@ impl<Who> Request<'_, Who> {
             let is_reaction = record.kind() == Some(MessageKind::Tagmsg);
             let is_excess_reaction = is_reaction
                 && (reactions == MAX_PAGE_EVENTS_PER_KIND || reaction_bytes >= max_reaction_bytes);
-            if is_excess_reaction && missing_texts > 0 {
+            if is_excess_reaction && required_texts > 0 {
                 page.omits_reactions = true;
                 continue;
             }
             let line = self.encode_history_record(name, record, false);
             let bytes = line.len() + if is_reaction { CONTEXT_TAG.len() } else { 0 };
             // Ending the page as early as possible leaves the remaining reactions to the next page.
-            let ends_for_reactions = missing_texts == 0 && (is_excess_reaction || page.omits_reactions);
+            let ends_for_reactions = required_texts == 0 && (is_excess_reaction || page.omits_reactions);
             if ends_for_reactions || redactions == MAX_PAGE_EVENTS_PER_KIND || bytes > capacity {
                 page.is_shortened = true;
                 break;
@@ -93,7 +93,7 @@ impl<Who> Request<'_, Who> {
                 reactions += 1;
                 reaction_bytes += bytes;
             } else if record.is_text() {
-                missing_texts = missing_texts.saturating_sub(1);
+                required_texts = required_texts.saturating_sub(1);
             } else {
                 redactions += 1;
             }

@@ -222,3 +222,17 @@ fn a_search_finds_the_later_correction_and_reactions_of_a_message() {
         assert_eq!(chat.read(&search(original)).msgids(), updates[..3]);
     }
 }
+
+#[test]
+fn a_shortened_page_between_two_own_messages_starts_at_the_first_selector() {
+    for mut chat in conversations(32 << 10) {
+        let first = chat.send(ANN, "PRIVMSG $ :send me the log");
+        let line = format!("PRIVMSG $ :{}", "x".repeat(400));
+        let log: Vec<_> = (0..60).map(|_| chat.send(BEN, &line)).collect();
+        let last = chat.send(ANN, "PRIVMSG $ :thanks");
+        let forward = chat.read(&format!("CHATHISTORY BETWEEN $ msgid={first} msgid={last} 100")).msgids();
+        let backward = chat.read(&format!("CHATHISTORY BETWEEN $ msgid={last} msgid={first} 100")).msgids();
+        assert!(backward.len() < log.len());
+        assert_eq!((forward.first(), backward.last()), (log.first(), log.last()));
+    }
+}

@@ -25,6 +25,21 @@ pub enum Anchor {
 }
 
 impl Anchor {
+    /// Returns whether this anchor is later than `other`. Anchors that cannot be compared directly are compared
+    /// with `page`, which contains records from between the two.
+    fn is_after(self, other: Self, page: &[Record]) -> bool {
+        if let Self::Message { source, position } = self
+            && let Self::Message { source: other_source, position: other_position } = other
+            && source == other_source
+        {
+            return position > other_position;
+        }
+        match self.index_in(page) {
+            Some(index) => index == page.len(),
+            None => other.index_in(page).is_some_and(|index| index < page.len()),
+        }
+    }
+
     /// Returns the index of the first record of `page` that is not before the anchor. Returns `None` for a msgid
     /// if the page has no record from the same shard.
     fn index_in(self, page: &[Record]) -> Option<usize> {
@@ -65,11 +80,11 @@ impl PageRange {
             Self::Before(_) | Self::Latest(_) => page.len(),
             Self::Around(anchor) => anchor.index_in(page).unwrap_or(page.len() / 2),
             Self::Between(from, to) => {
-                let is_backward = match from.index_in(page) {
-                    Some(index) => index == page.len(),
-                    None => to.index_in(page).is_some_and(|index| index < page.len()),
-                };
-                if is_backward { page.len() } else { 0 }
+                if from.is_after(to, page) {
+                    page.len()
+                } else {
+                    0
+                }
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Finds the missed events that a user shares with the other users of its account: direct messages and
 //! invitations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     channels::ChannelShard,
@@ -30,7 +30,7 @@ impl ReplayAccount {
         let account = directory.named_account_of(user)?;
         let users = directory.users_of_account(&account.name).into_iter();
         let mut sign_ins: BTreeMap<UserId, Position> =
-            users.filter_map(|user| Some((user, directory.sign_in_position(user)?))).collect();
+            users.filter_map(|user| Some((user, signed_in_since(user, directory)?))).collect();
         let signed_in_at = sign_ins.remove(&user)?;
         let opened_at_ms = directory.user(user)?.opened_at_ms;
         Some(Self { number: account.number, signed_in_at, opened_at_ms, other_users: sign_ins })
@@ -58,7 +58,7 @@ impl ReplayAccount {
     /// Returns whether a direct message of the account was evicted from the replay buffer after position
     /// `after`.
     ///
-    /// A shard records evictions only for the two users that a message names, and only until they leave. The
+    /// A shard records evictions only for a message's sender and recipient, and only until they leave. The
     /// latest message of each conversation is therefore checked as well.
     pub(super) fn has_evicted_messages(&self, shard: &ChannelShard, after: Position) -> bool {
         let first_missed = Position(after.0 + 1);
@@ -75,4 +75,22 @@ impl ReplayAccount {
             has_missed && (is_evicted_for_others || latest_since(oldest).is_none())
         })
     }
+}
+
+/// Returns the position in the directory shard from which `user` counts as signed in, or `None` for a guest.
+///
+/// The state stores only the latest sign-in, which another session of the user may have repeated while the
+/// resuming client was disconnected. The replay buffer shows whether the user was signed in before that.
+fn signed_in_since(user: UserId, directory: &Directory) -> Option<Position> {
+    let latest = directory.sign_in_position(user)?;
+    let opened = Position(user.0);
+    let events = directory.replay_buffer().events_for(opened, &BTreeSet::from([Audience::User(user)]));
+    let mut earlier = events.iter().map(|found| found.event).take_while(|event| event.position < latest);
+    let first = earlier.find_map(|event| match event.kind {
+        EventKind::AccountChanged { account: Some(_), .. } => Some(event.position),
+        // Only a user who is already signed in can open another session.
+        EventKind::SessionOpened { .. } => Some(opened),
+        _ => None,
+    });
+    Some(first.unwrap_or(latest))
 }

@@ -7,7 +7,7 @@
 //! `input.rs` queues incoming lines, `table.rs` lists every command, and `timers.rs` enforces connection
 //! timeouts. The handlers are grouped by topic:
 //!
-//! - Channels: `channel.rs`, `mode.rs`, `kick.rs`, `invite.rs`, `list.rs`, `channel_service.rs` (ChanServ),
+//! - Channels: `channel.rs`, `mode.rs`, `kick.rs`, `invite.rs`, `list.rs`, `channel_service/mod.rs` (ChanServ),
 //!   `channel_info.rs`.
 //! - Messages: `message.rs`, `multiline.rs`, `redact.rs`.
 //! - History: `history.rs`, `history_page.rs`, `history_reply.rs`, `search.rs`, `read_marker.rs`.

@@ -13,6 +13,8 @@ pub(super) const CODE_FENCE: &str = "```";
 const ENTITIES: [(&str, &str); 3] = [("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
 /// Characters at which clients would end a link.
 const URL_DELIMITERS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\'').add(b'<').add(b'>').add(b'`');
+/// Maximum number of punctuation characters that are skipped in search of a word boundary.
+const MAX_BOUNDARY_PUNCTUATION: usize = 6;
 
 /// The markup that a text may contain. Each variant includes the ones before it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -55,7 +57,9 @@ pub(super) fn remove_controls(text: &str) -> String {
         *c == '\t' || !(c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'))
     };
     let mut output = String::new();
-    for line in text.replace("\r\n", "\n").split(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}']) {
+    for line in
+        text.replace("\r\n", "\n").split(['\n', '\r', '\x0b', '\x0c', '\u{85}', '\u{2028}', '\u{2029}'])
+    {
         output.extend(anstream::adapter::strip_str(line).flat_map(str::chars).filter(is_allowed));
         output.push('\n');
     }
@@ -67,7 +71,7 @@ pub(super) fn join_non_blank(parts: impl IntoIterator<Item = String>, separator:
     parts.into_iter().filter(|part| !part.trim().is_empty()).collect::<Vec<_>>().join(separator)
 }
 
-/// Encloses each line in `code`, because IRC clients reset the formatting at the end of a line.
+/// Encloses each line in the formatting code `code`, because IRC clients reset the formatting after a line.
 pub(super) fn apply_style(text: &str, code: &str) -> String {
     let style =
         |line: &str| if line.trim().is_empty() { line.to_owned() } else { format!("{code}{line}{code}") };
@@ -101,7 +105,7 @@ pub(super) fn format_link(label: &str, url: &str) -> String {
     }
 }
 
-/// Returns the mention for one of Slack's names for a channel's members.
+/// Converts the name in a special mention such as `<!everyone>` to `@here` or `@channel`.
 pub(super) fn broadcast_mention(name: &str) -> Option<&'static str> {
     match name {
         "here" => Some("@here"),
@@ -135,12 +139,12 @@ fn convert_line(line: &str, syntax: Syntax) -> String {
             '&' => parse_entity(rest),
             '`' => parse_code(rest),
             'h' => parse_bare_url(rest),
-            ':' if !output.ends_with(is_identifier_character) => parse_emoji(rest),
+            ':' if is_word_boundary(output.chars().rev(), "(>*_") => parse_emoji(rest),
             '<' if syntax >= Syntax::Links => parse_angle_brackets(rest, syntax),
             '[' if syntax == Syntax::Markdown => parse_markdown_link(rest),
             '*' | '_' if syntax >= Syntax::Mrkdwn => {
                 let (marker, after) = split_while(rest, |c| c == first);
-                emphasis.push_marker(&mut output, marker, after.chars().next(), syntax);
+                emphasis.push_marker(&mut output, marker, after, syntax);
                 rest = after;
                 continue;
             }
@@ -167,7 +171,7 @@ struct Emphasis {
 
 impl Emphasis {
     /// Appends a run of asterisks or underscores. If it closes an earlier one, both become formatting codes.
-    fn push_marker(&mut self, output: &mut String, marker: &str, next: Option<char>, syntax: Syntax) {
+    fn push_marker(&mut self, output: &mut String, marker: &str, after: &str, syntax: Syntax) {
         let (opened_at, code) = match marker {
             "*" if syntax == Syntax::Markdown => (&mut self.asterisk, ITALIC),
             "*" => (&mut self.asterisk, BOLD),
@@ -176,12 +180,7 @@ impl Emphasis {
             "_" => (&mut self.underscore, ITALIC),
             _ => return output.push_str(marker),
         };
-        let previous = output.chars().next_back().unwrap_or(' ');
-        let next = next.unwrap_or(' ');
-        let is_word_start = previous.is_whitespace() || "([>*_".contains(previous);
-        let can_open = is_word_start && !next.is_whitespace() && !"./,;)]=".contains(next);
-        let can_close = !previous.is_whitespace() && !"/([".contains(previous) && !next.is_alphanumeric();
-        if let Some(start) = opened_at.take_if(|_| can_close) {
+        if let Some(start) = opened_at.take_if(|_| can_close_emphasis(output, after)) {
             output.replace_range(start..start + marker.len(), code);
             output.push_str(code);
             // Spans cannot overlap, so markers that were opened inside this span stay literal.
@@ -190,11 +189,34 @@ impl Emphasis {
             }
             return;
         }
-        if can_open {
+        if can_open_emphasis(output, after) {
             *opened_at = Some(output.len());
         }
         output.push_str(marker);
     }
+}
+
+/// Returns whether a marker between `before` and `after` starts a word, and is not part of a glob like `*.log`.
+fn can_open_emphasis(before: &str, after: &str) -> bool {
+    is_word_boundary(before.chars().rev(), "([>*_")
+        && after.starts_with(|c: char| !c.is_whitespace() && !"./,;)]=-".contains(c))
+}
+
+/// Returns whether a marker between `before` and `after` ends a word, and is not part of a pattern like `db-*`
+/// or `(db.*)`.
+fn can_close_emphasis(before: &str, after: &str) -> bool {
+    let follows_text = before.ends_with(|c: char| !c.is_whitespace() && !"/([=-".contains(c));
+    let ends_regex_group = before.ends_with('.') && after.starts_with(')');
+    let ends_word = after.starts_with([':', '<', '`']) || is_word_boundary(after.chars(), ".,:;!?)]*_");
+    follows_text && ends_word && !ends_regex_group
+}
+
+/// Returns whether only `punctuation` separates a position from whitespace, an emoji or the edge of the line.
+/// `neighbors` yields the characters on one side of the position, nearest first.
+fn is_word_boundary(neighbors: impl Iterator<Item = char>, punctuation: &str) -> bool {
+    let neighbor =
+        neighbors.chain([' ']).take(MAX_BOUNDARY_PUNCTUATION + 1).find(|c| !punctuation.contains(*c));
+    neighbor.is_some_and(|c| !c.is_alphanumeric() && !c.is_ascii_punctuation())
 }
 
 /// The converted text of the construct at the start of the input, and the input that follows it.
@@ -202,11 +224,6 @@ type Parsed<'a> = Option<(String, &'a str)>;
 
 fn split_while(text: &str, is_included: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|c| !is_included(c)).unwrap_or(text.len()))
-}
-
-/// Returns whether `c` can be part of an IPv6 address, an ARN or a similar identifier with colons.
-fn is_identifier_character(c: char) -> bool {
-    c.is_ascii_alphanumeric() || c == ':'
 }
 
 fn is_url(text: &str) -> bool {
@@ -238,22 +255,25 @@ fn parse_emoji(text: &str) -> Parsed<'_> {
     let (name, after) = split_while(&text[1..], |c| c.is_ascii_alphanumeric() || "_+-".contains(c));
     let after =
         after.strip_prefix(':').filter(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric()))?;
-    // The table has GitHub's names. Slack's names for the coloured circles and squares have a prefix.
-    let emoji =
-        emojis::get_by_shortcode(name).or_else(|| emojis::get_by_shortcode(name.strip_prefix("large_")?))?;
+    // The table has GitHub's names, which are shorter than Slack's `large_green_circle` and `robot_face`.
+    let github_name = name.trim_start_matches("large_").trim_end_matches("_face");
+    let emoji = emojis::get_by_shortcode(name).or_else(|| emojis::get_by_shortcode(github_name))?;
     Some((emoji.as_str().to_owned(), after))
 }
 
 /// Parses `<URL|label>`, `<@user>`, `<#channel>` and `<!command|label>`.
 fn parse_angle_brackets(text: &str, syntax: Syntax) -> Parsed<'_> {
-    let (contents, after) = split_while(&text[1..], |c| c != '<' && c != '>');
-    let after = after.strip_prefix('>')?;
+    let (contents, after) = split_at_closing_bracket(&text[1..])?;
     let (target, label) = contents.split_once('|').unwrap_or((contents, ""));
     let label = convert_line(label.trim(), syntax);
     let converted = match target.split_at_checked(1)? {
+        _ if label.is_empty() && target.trim_end().contains(' ') => return None,
         _ if is_url(target) => format_link(&label, target),
         ("!", command) if command.contains('^') && !label.is_empty() => label,
-        ("!", name) => broadcast_mention(name.trim())?.to_owned(),
+        ("!", command) => match command.strip_prefix("subteam^") {
+            Some(group) => format!("@{group}"),
+            None => broadcast_mention(command.trim())?.to_owned(),
+        },
         (sigil @ ("@" | "#"), id) if !id.is_empty() && !id.contains(' ') => {
             let name = if label.is_empty() { id } else { label.trim_start_matches(sigil) };
             format!("{sigil}{name}")
@@ -263,6 +283,23 @@ fn parse_angle_brackets(text: &str, syntax: Syntax) -> Parsed<'_> {
     // Without its brackets, a mention or URL would merge with the word that follows it.
     let separator = if after.starts_with(|c: char| c.is_alphanumeric() || c == '<') { " " } else { "" };
     Some((converted + separator, after))
+}
+
+/// Splits the text that follows a `<` at the matching `>`. Alert templates do not escape the labels of links,
+/// so a comparison as in `<URL|latency > 3s>` does not end a link that has another closing bracket.
+fn split_at_closing_bracket(text: &str) -> Option<(&str, &str)> {
+    let mut closing = None;
+    for (at, bracket) in text.match_indices(['<', '>']) {
+        let (before, after) = (&text[..at], &text[at + 1..]);
+        let is_comparison = is_url(text) && before.ends_with(' ') && after.starts_with([' ', '=']);
+        if bracket == ">" && (closing.is_none() || !is_comparison) {
+            closing = Some((before, after));
+        }
+        if !is_comparison {
+            break;
+        }
+    }
+    closing
 }
 
 fn parse_markdown_link(text: &str) -> Parsed<'_> {

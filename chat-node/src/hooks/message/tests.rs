@@ -22,6 +22,11 @@ fn markup_is_converted() {
         ("<https://a.test> <https://b.test|https://b.test>", "https://a.test https://b.test"),
         ("<https://b.test|https://a.test>", "https://a.test (https://b.test)"),
         (r#"<https://a.test/?q={a="b c"}|silence>"#, "silence (https://a.test/?q={a=%22b%20c%22})"),
+        ("<https://a.test|load > 3, free <= 5%> > 1", "load > 3, free <= 5% (https://a.test) > 1"),
+        ("<https://a.test|graph > shows a > b", "graph (https://a.test) shows a > b"),
+        ("<!subteam^sre><!subteam^db>", "@sre @db"),
+        (":robot_face:*Done.* (*a*), *b*:c *:fire: d*", "🤖¦Done.¦ (¦a¦), ¦b¦:c ¦🔥 d¦"),
+        ("a\x0cb", "a\nb"),
         ("*https://a.test*", "¦https://a.test¦"),
         ("<!here>look <!channel|channel><!everyone>", "@here look @channel @channel"),
         ("<@ann> <@U1|ben> <#C1|ops> <!subteam^S1|@sre> <!date^1^{date}|today>", "@ann @ben #ops @sre today"),
@@ -42,6 +47,13 @@ fn text_that_only_resembles_markup_is_unchanged() {
         "*/5 * * * * rm *.log /tmp/* ~/a ~/b",
         r#"count(*) + count(*) up{job=~".*",pod=~"a.*"}"#,
         "fe80::a:b:100:1 arn:aws:key:x: 12:100:3 job:up:sum",
+        "arn:aws:kms:*:*:key:* user:{1}:lock: ${a}:x:${b} x[:100:] cache/:id:/x",
+        "cannot use *v1.Pod as map[string]*[]int",
+        "(*Server).Match(db.*)",
+        r#"a *on(pod) b{c=~"d.*"}"#,
+        "rm *error*.log *-prod-* *old db-*",
+        "_id and prefix_${name}",
+        "<http://a.test returned 500, latency > 3s",
         "<nil> a < b > c <script>alert(1)</script> <!DOCTYPE html> <javascript:alert(1)|x> <> <é>",
         "https://a.test/(_a_)/:fire:/x `*a* <!here> :fire:`",
         "# comment [a](https://a.test) &copy; ``` 👩‍💻",
@@ -149,7 +161,7 @@ fn a_long_text_is_truncated_visibly() {
 /// A quadratic lookahead would exceed the test runner's timeout.
 #[test]
 fn unclosed_markup_takes_linear_time() {
-    for unit in ["<", "[a](", " *a", " :a", "<a|["] {
+    for unit in ["<", "[a](", " *a", " :a", "<a|[", "*_", "<http://a < "] {
         let text = unit.repeat(300_000 / unit.len());
         assert!(shown(&json!({"blocks": [{"type": "markdown", "text": text}]})).contains("truncated"));
     }

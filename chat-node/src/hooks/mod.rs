@@ -33,7 +33,7 @@ use crate::admin::shared_state::SharedState;
 
 /// Interval between reads of the token files.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum total size of the request bodies that the node is receiving.
+/// Maximum total size of the large request bodies that the node is receiving or converting.
 const MAX_BUFFERED_BODY_BYTES: usize = 8 * payload::MAX_BODY_BYTES;
 /// Maximum number of messages that wait for a worker or for their commit.
 const MAX_PENDING_POSTS: usize = 512;
@@ -48,6 +48,9 @@ pub(crate) struct Hooks {
     state: Mutex<HooksState>,
     /// Has one permit for each byte of [`MAX_BUFFERED_BODY_BYTES`].
     body_bytes: Semaphore,
+    /// Held while a large body is converted, which limits conversions to one core and one parsed payload.
+    conversion_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Has [`MAX_PENDING_POSTS`] permits.
     post_slots: Arc<Semaphore>,
 }
 
@@ -62,6 +65,7 @@ impl Hooks {
         let hooks = Self {
             state: Mutex::default(),
             body_bytes: Semaphore::new(MAX_BUFFERED_BODY_BYTES),
+            conversion_lock: Arc::default(),
             post_slots: Arc::new(Semaphore::new(MAX_PENDING_POSTS)),
         };
         hooks.reload(declared);

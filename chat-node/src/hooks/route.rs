@@ -7,15 +7,16 @@ use contract::hooks::{Hook, PATH_PREFIX};
 use http_body_util::BodyExt;
 use hyper::{
     HeaderMap, Method, Request, Response,
-    body::{Body as _, Incoming},
+    body::{Body as HttpBody, Bytes, Incoming},
 };
 use tokio::{
-    sync::{Semaphore, oneshot},
+    sync::{Semaphore, SemaphorePermit, oneshot},
+    task,
     time::timeout,
 };
 
 use super::{
-    message,
+    Hooks, message,
     outcome::Outcome,
     payload::{self, MAX_BODY_BYTES},
 };
@@ -32,6 +33,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for which the body of a rejected request is read and discarded.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
+/// Maximum size of a body that is exempt from the node's limits on buffering and conversion, so that a sender of
+/// large bodies cannot hold up ordinary alerts. Each HTTP connection may buffer this much anyway.
+const MAX_SMALL_BODY_BYTES: usize = 16 * 1024;
 
 pub(crate) async fn handle_request(request: Request<Incoming>, shared_state: &SharedState) -> Response<Body> {
     if request.method() != Method::POST {
@@ -61,9 +65,7 @@ async fn post(
 ) -> Result<Outcome, Outcome> {
     let hooks = &shared_state.hooks;
     let idempotency_key = parse_idempotency_key(headers)?;
-    let text = timeout(BODY_TIMEOUT, read_message(body, &hooks.body_bytes)).await.map_err(|_| {
-        Outcome::Unavailable(format!("the request's body did not arrive within {} s", BODY_TIMEOUT.as_secs()))
-    })??;
+    let text = read_message(body, hooks).await?;
     if shared_state.phase() == Phase::Draining {
         return Err(Outcome::Unavailable("this node is shutting down".to_owned()));
     }
@@ -110,8 +112,33 @@ fn parse_idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Outcome>
     }
 }
 
-/// Reads the body and converts it to the message's text. Holds a permit of `budget` for each buffered byte.
-async fn read_message(body: &mut Incoming, budget: &Semaphore) -> Result<String, Outcome> {
+/// Reads the body and converts it to the message's text.
+async fn read_message(body: &mut Incoming, hooks: &Hooks) -> Result<String, Outcome> {
+    let (bytes, _reserved) =
+        timeout(BODY_TIMEOUT, read_body(body, &hooks.body_bytes)).await.map_err(|_| {
+            Outcome::Unavailable(format!(
+                "the request's body did not arrive within {} s",
+                BODY_TIMEOUT.as_secs()
+            ))
+        })??;
+    if bytes.len() <= MAX_SMALL_BODY_BYTES {
+        return convert_body(&bytes);
+    }
+    // Converting a large body here would block the thread that accepts all of the node's connections.
+    let guard = Arc::clone(&hooks.conversion_lock).lock_owned().await;
+    let conversion = task::spawn_blocking(move || {
+        // The conversion continues if the sender disconnects, so the task must hold the lock.
+        let _guard = guard;
+        convert_body(&bytes)
+    });
+    conversion.await.map_err(|_| Outcome::Unavailable("the message could not be converted".to_owned()))?
+}
+
+/// Reads the body. Unless the body is small, acquires a permit of `budget` for each byte.
+async fn read_body(
+    mut body: impl HttpBody<Data = Bytes> + Unpin,
+    budget: &Semaphore,
+) -> Result<(Vec<u8>, SemaphorePermit<'_>), Outcome> {
     let too_large = || Outcome::TooLarge(format!("the body must be at most {MAX_BODY_BYTES} bytes"));
     if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
         return Err(too_large());
@@ -122,15 +149,38 @@ async fn read_message(body: &mut Incoming, budget: &Semaphore) -> Result<String,
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| Outcome::InvalidPayload("the body is incomplete".to_owned()))?;
         let Some(data) = frame.data_ref() else { continue };
-        if bytes.len() + data.len() > MAX_BODY_BYTES {
+        let size = bytes.len() + data.len();
+        if size > MAX_BODY_BYTES {
             return Err(too_large());
         }
-        reserved.merge(reserve(data.len())?);
+        if size > MAX_SMALL_BODY_BYTES {
+            reserved.merge(reserve(size - reserved.num_permits())?);
+        }
         bytes.extend_from_slice(data);
     }
-    message::render(&payload::parse(&bytes)?).ok_or_else(|| {
+    Ok((bytes, reserved))
+}
+
+fn convert_body(body: &[u8]) -> Result<String, Outcome> {
+    message::render(&payload::parse(body)?).ok_or_else(|| {
         Outcome::InvalidPayload(
             r#"the message has no text; send "text", "attachments" or "blocks" in Slack's format"#.to_owned(),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_small_bodies_are_accepted_while_the_buffer_is_full() {
+        let budget = Semaphore::new(MAX_BODY_BYTES);
+        let read = |size| read_body(http::full_body(vec![b' '; size]), &budget);
+        let largest = read(MAX_BODY_BYTES).await.expect("accepted");
+        assert!(read(MAX_SMALL_BODY_BYTES).await.is_ok());
+        assert!(matches!(read(MAX_SMALL_BODY_BYTES + 1).await, Err(Outcome::Unavailable(_))));
+        drop(largest);
+        assert!(read(MAX_BODY_BYTES).await.is_ok());
+    }
 }

@@ -91,7 +91,7 @@ fn parse_tokens(file: &[u8]) -> Result<BTreeSet<TokenHash>, String> {
     let mut hashes = BTreeSet::new();
     for token in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         if !token.chars().all(|c| c.is_ascii_alphanumeric() || TOKEN_PUNCTUATION.contains(c)) {
-            return Err("its token contains a character that a URL's path cannot contain".to_owned());
+            return Err("its token contains a character that is not allowed in a URL path".to_owned());
         }
         if !(MIN_TOKEN_LENGTH..=MAX_TOKEN_LENGTH).contains(&token.len()) {
             return Err(format!("its token must have {MIN_TOKEN_LENGTH} to {MAX_TOKEN_LENGTH} characters"));

@@ -4,12 +4,13 @@ use std::{
     collections::BTreeSet,
     io::{BufRead, BufReader, Write},
     thread,
+    time::{Duration, Instant},
 };
 
 use super::*;
 use crate::{
     client::tag,
-    node::{ANY_PORT, limits_yaml, node_command},
+    node::{ANY_PORT, limits_yaml, node_command, wait_until},
     tls,
 };
 
@@ -56,6 +57,28 @@ fn forms_chunks_and_the_largest_body_are_accepted() {
         send(&node, &request).assert_ok();
         reader.wait(expected);
     }
+}
+
+#[test]
+fn a_large_body_does_not_block_other_requests() {
+    let files = TokenFiles::new();
+    let node = files.start_node();
+    let large = request(TOKEN, "", &text_payload(&"a *b*\n".repeat(140_000)));
+    // A busy machine can delay any request, so one successful attempt is enough.
+    wait_until("small requests are served during the conversion", || {
+        thread::scope(|scope| {
+            let started_at = Instant::now();
+            let sender = scope.spawn(|| send(&node, &large).assert_ok());
+            let mut max_latency = Duration::ZERO;
+            while !sender.is_finished() {
+                let sent_at = Instant::now();
+                post(&node, "{}").assert_error(400, "no text");
+                max_latency = max_latency.max(sent_at.elapsed());
+                thread::sleep(Duration::from_millis(5));
+            }
+            max_latency < started_at.elapsed() / 4
+        })
+    });
 }
 
 #[test]

@@ -59,6 +59,8 @@ pub(crate) struct RoomInfo {
     network: String,
     /// Whether WebSocket connections from the requesting page's origin would be rejected.
     refuses_page: bool,
+    /// Whether users are prevented from creating their own accounts.
+    registration_closed: bool,
 }
 
 impl RoomInfo {
@@ -81,6 +83,7 @@ impl RoomInfo {
             identity_provider: identity_provider.map(str::to_owned),
             network: config.network.clone(),
             refuses_page: false,
+            registration_closed: !config.accounts.registration,
         }
     }
 }
@@ -394,7 +397,7 @@ mod tests {
     async fn room_info_lists_only_public_channels() {
         let body =
             http_body_util::BodyExt::collect(get("/room.json", &[]).into_body()).await.expect("a body");
-        let expected = r##"{"accountRequired":false,"channels":["#lounge"],"hasTls":false,"identityProvider":null,"network":"lounge","refusesPage":false}"##;
+        let expected = r##"{"accountRequired":false,"channels":["#lounge"],"hasTls":false,"identityProvider":null,"network":"lounge","refusesPage":false,"registrationClosed":false}"##;
         assert_eq!(body.to_bytes(), expected);
     }
 

@@ -37,6 +37,7 @@ fn running_node_reloads_channels_and_limits() {
     let (_, _, room) =
         raw_http_request(node.web, "GET /room.json HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
     assert!(room.contains("#news"), "{room}");
+    assert!(room.contains(r#""registrationClosed":true"#), "{room}");
     alice.send("REGISTER * * correct-horse");
     alice.wait("FAIL REGISTER");
 

@@ -191,6 +191,9 @@ impl Emphasis {
         }
         if can_open_emphasis(output, after) {
             *opened_at = Some(output.len());
+        } else if marker != "_" {
+            // A span may contain the underscores of identifiers, but a stray asterisk makes its end ambiguous.
+            *opened_at = None;
         }
         output.push_str(marker);
     }

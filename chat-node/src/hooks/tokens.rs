@@ -49,7 +49,7 @@ impl TokenTable {
             });
             match conflict {
                 Some((other, _)) => {
-                    table.add_problem(hook, &format!("it has the same token as {}", other.name))
+                    table.add_problem(hook, &format!("it has the same token as {}", other.name));
                 }
                 None => table.hooks.extend(hashes.iter().map(|hash| (*hash, Hook::clone(hook)))),
             }

@@ -52,6 +52,7 @@ fn text_that_only_resembles_markup_is_unchanged() {
         "(*Server).Match(db.*)",
         r#"a *on(pod) b{c=~"d.*"}"#,
         "rm *error*.log *-prod-* *old db-*",
+        "*a*/*b*",
         "_id and prefix_${name}",
         "<http://a.test returned 500, latency > 3s",
         "<nil> a < b > c <script>alert(1)</script> <!DOCTYPE html> <javascript:alert(1)|x> <> <é>",

@@ -1,6 +1,6 @@
 //! Resolves the addressee of a direct message or an invitation.
 //!
-//! An account can be in the room as several users, each with its own nick. The log names only one of these
+//! An account can be in the room as several users, each with its own nick. A log entry refers to one of these
 //! users, and delivery adds the others.
 
 use chat_state::{directory::User, ids::UserId};
@@ -43,15 +43,13 @@ impl Replicas {
     /// The list is empty at feature levels at which messages do not record accounts.
     pub(crate) fn other_users_of_account(&self, user: UserId) -> Vec<UserId> {
         let Some(account) = self.directory().named_account_of(user) else { return Vec::new() };
-        let mut users = self.directory().users_of_account(&account.name);
-        users.retain(|other| *other != user);
-        users
+        self.directory().users_by_account_number(account.number).filter(|other| *other != user).collect()
     }
 
     /// Returns the away message for a sender who addressed `recipient` as `name`.
     ///
-    /// A user with a session responds for its own nick. Otherwise, the account is away only if all its users
-    /// that have a session are away.
+    /// If `name` is the nick of a user with a session, that user's status applies. Otherwise, the account is
+    /// away only if all its users that have a session are away.
     pub(crate) fn away_reply(&self, recipient: UserId, name: &str) -> Option<&str> {
         let user = self.directory().user(recipient)?;
         let own_message = user.away_message()?;

@@ -127,8 +127,8 @@ impl Replicas {
             let is_played_back = !is_author
                 && message.kind.is_text()
                 && directory.prefix(recipient).is_some_and(|prefix| is_mailbox_prefix(prefix));
-            if !is_played_back && let Some(account) = directory.account_by_number(number) {
-                readers.extend(directory.users_of_account(&account.name));
+            if !is_played_back {
+                readers.extend(directory.users_by_account_number(number));
             }
         }
         readers.sort_unstable();

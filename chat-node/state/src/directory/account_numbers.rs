@@ -166,6 +166,12 @@ impl Directory {
         self.accounts.accounts.get(self.accounts.numbers.names.get(&number)?).map(|account| &**account)
     }
 
+    /// Returns the users who are signed in to the account `number`. It does not allocate, because every worker
+    /// calls it for each direct message.
+    pub fn users_by_account_number(&self, number: AccountNumber) -> impl Iterator<Item = UserId> {
+        self.accounts.numbers.names.get(&number).into_iter().flat_map(|name| self.accounts.users_of(name))
+    }
+
     /// Returns the account of a user who has quit but whose nick has not been released yet.
     pub fn account_of_closing_user(&self, user: UserId) -> Option<AccountNumber> {
         self.accounts.numbers.closing.get(&user).copied()

@@ -670,8 +670,8 @@ export class ChatClient {
       this.#nameAfterAccount(keyOf(self ? params[0] : parseSource(source).nick));
     } else if (command === 'INVITE' && !self && this.hasAccount) {
       this.history.loadStoredInvitation(keyOf(directName(this.state, parseSource(source).nick, tags.account)));
-    } else if (command === 'KICK') {
-      // The removed member may have been offline.
+    } else if (command === 'NOTICE' && parseSource(source).nick === 'ChanServ') {
+      // ChanServ confirms the removal of an offline member. There is no KICK line for it.
       this.#refresh.schedule();
     } else if (command === '366') {
       const buffer = this.state.buffers.get(keyOf(params[1] ?? ''));

@@ -37,6 +37,8 @@ export const desktop = {
     await hasDraft(ada, '@ben ');
     await page.reload();
     await reads(ada, '.person.offline .person-nick', 'ben');
+    await ada.say('/kick ben');
+    await reads(ada, '.person.offline');
 
     await page.click('#open-browse');
     await page.write('#browse-query', 'scratch');

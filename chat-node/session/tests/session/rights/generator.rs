@@ -85,12 +85,7 @@ impl StepGenerator {
             198..200 => return vec![self.pick(&[Step::Restart, Step::FailOver])],
             200..210 => return self.change_ownership(model, &connected),
             210..213 => return self.post_by_hook(device),
-            213..216 => {
-                let name = self.channel();
-                let restrict = Action::Moderate(name, Moderation::RestrictBroadcasts(self.chance(75)));
-                let by = self.pick(&[moderator(model, name, &connected), device]);
-                return vec![Step::By(by, restrict), Step::By(device, Action::Say(name))];
-            }
+            213..217 => return self.restrict_messages(model, &connected, device),
             _ => {
                 let conversation = self.pick(&[self.busy_channel, account]);
                 let level = self.pick(&["all", "mentions", "none"]);
@@ -242,6 +237,19 @@ impl StepGenerator {
         };
         steps.push(Step::By(device, Action::Moderate(channel, change)));
         steps
+    }
+
+    /// Generates steps in which `+H` or `+M` changes, and a client then joins the channel and writes to it.
+    fn restrict_messages(&mut self, model: &Model, connected: &[Device], device: Device) -> Vec<Step> {
+        let (name, is_set) = (self.channel(), self.chance(75));
+        let mode =
+            self.pick(&[Moderation::RestrictBroadcasts(is_set), Moderation::OnlyAccountsSpeak(is_set)]);
+        let by = if self.chance(85) { moderator(model, name, connected) } else { device };
+        vec![
+            Step::By(by, Action::Moderate(name, mode)),
+            Step::By(device, Action::Join(name, None)),
+            Step::By(device, Action::Say(name)),
+        ]
     }
 
     /// Generates steps in which a hook posts a message, and a client may try to delete it.

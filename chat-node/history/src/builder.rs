@@ -61,7 +61,7 @@ impl SegmentBuilder {
             chunk_bytes: Vec::new(),
             blocks: Vec::new(),
             positions: None,
-            words: IndexBuilder::default(),
+            words: IndexBuilder::new(retention.level),
             sample_interval_bytes: 1,
             bytes_since_sample: 0,
         }
@@ -132,7 +132,7 @@ impl SegmentBuilder {
             &mut bytes,
             &postcard::to_allocvec(&blocks).expect("writing to memory does not fail"),
         );
-        let word_index = std::mem::take(&mut self.words).append_to(&mut bytes);
+        let word_index = self.words.take().append_to(&mut bytes);
         self.segment.chunks.push(Chunk {
             file: store(NewChunk { first, last, bytes })?,
             index,

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use chat_state::ids::FeatureLevel;
 use unicode_normalization::UnicodeNormalization;
 
 /// The version of the rules by which the terms of a word index were produced.
@@ -18,6 +19,13 @@ pub(super) enum TermVersion {
     V2 = 2,
 }
 
+impl TermVersion {
+    /// Returns the latest version that all nodes of a room at this feature level can read.
+    pub(super) fn for_level(level: FeatureLevel) -> Self {
+        if level >= FeatureLevel(6) { Self::V2 } else { Self::V1 }
+    }
+}
+
 /// The digit zero of the Arabic, Persian, N'Ko, Indic, Southeast Asian and Mongolian scripts. The other digits
 /// of a script follow its zero.
 const DIGIT_ZEROS: [u32; 19] = [
@@ -25,25 +33,20 @@ const DIGIT_ZEROS: [u32; 19] = [
     0xf20, 0x1040, 0x17e0, 0x1810,
 ];
 
-/// Normalizes `text` by the rules of `version`, and overwrites `out` with the result. Returns whether the result
-/// may depend on the version.
-pub(super) fn normalize(text: &str, version: TermVersion, out: &mut String) -> bool {
+/// Normalizes `text` by the rules of `version`, and overwrites `out` with the result.
+pub(super) fn normalize(text: &str, version: TermVersion, out: &mut String) {
     out.clear();
     // Fast path for printable ASCII. Unlike `all`, `fold` has no early exit, so the compiler vectorizes it.
     if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
         out.push_str(text);
         out.make_ascii_lowercase();
-        return false;
+        return;
     }
-    let prepared = prepare_for_decomposition(text);
-    let mut depends_on_version = matches!(prepared, Cow::Owned(_));
-    let text = if version == TermVersion::V1 { text } else { &prepared };
+    let text = if version == TermVersion::V1 { text.into() } else { prepare_for_decomposition(text) };
     let letters =
-        strip_formatting(text).nfkd().flat_map(char::to_lowercase).filter(|char| !is_ignored(*char));
+        strip_formatting(&text).nfkd().flat_map(char::to_lowercase).filter(|char| !is_ignored(*char));
     for char in letters.nfc() {
-        let folded = fold_variant(char);
-        depends_on_version |= folded.is_some();
-        match (char, folded) {
+        match (char, fold_variant(char)) {
             ('ß', _) => out.push_str("ss"),
             ('ς', _) => out.push('σ'),
             ('ı', _) => out.push('i'),
@@ -52,7 +55,6 @@ pub(super) fn normalize(text: &str, version: TermVersion, out: &mut String) -> b
             _ => out.push(char),
         }
     }
-    depends_on_version
 }
 
 /// Returns the replacement in [`TermVersion::V2`] for a lowercase character that Unicode does not decompose.

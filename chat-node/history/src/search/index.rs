@@ -5,13 +5,13 @@
 //! that drops a message also drops the message's words. The terms are stored in a tantivy SSTable, which
 //! finds a prefix with one read.
 //!
-//! An index contains the terms of every [`TermVersion`] up to its own, so that older nodes can use it. Its version
-//! is a byte after the header. Release 0.4 neither writes nor reads that byte.
+//! A byte after the header gives the index's [`TermVersion`]. Version 1 has no such byte.
 
 use std::{collections::HashMap, fmt, io, ops::Range, sync::Arc};
 
 use chat_catalog::segment::Slice;
 use chat_log::chunks::ChunkError;
+use chat_state::ids::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tantivy_common::{
@@ -55,7 +55,6 @@ pub(crate) struct IndexHeader {
     checksums: Vec<u32>,
     /// The SSTable's footer, which contains the index of its data blocks.
     footer: Vec<u8>,
-    /// The latest version of the terms that both the index and this node have.
     #[serde(skip)]
     pub(super) term_version: TermVersion,
 }
@@ -87,6 +86,7 @@ struct Postings {
 
 #[derive(Default)]
 pub(crate) struct IndexBuilder {
+    term_version: TermVersion,
     /// The posting list of each term. The key is the term's bytes, padded with zeros.
     terms: HashMap<u128, Postings, foldhash::fast::RandomState>,
     groups_per_block: Vec<u16>,
@@ -97,6 +97,15 @@ pub(crate) struct IndexBuilder {
 }
 
 impl IndexBuilder {
+    pub(crate) fn new(level: FeatureLevel) -> Self {
+        Self { term_version: TermVersion::for_level(level), ..Self::default() }
+    }
+
+    /// Returns the index that was built so far, and leaves an empty builder for the next chunk.
+    pub(crate) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self { term_version: self.term_version, ..Self::default() })
+    }
+
     /// Returns a conservative estimate of the encoded index size, in bytes.
     pub(crate) fn estimated_bytes(&self) -> usize {
         self.bytes
@@ -114,27 +123,20 @@ impl IndexBuilder {
             let messages = group.iter().filter_map(|(_, record)| Some(record.message()?.1));
             let mut last_sender = "";
             for message in messages.filter(|message| message.kind.is_text()) {
-                self.add_text(&message.text, &mut folded);
+                normalize(&message.text, self.term_version, &mut folded);
+                for_each_term(&folded, |term| self.add_term(term));
                 for sender in sender_names(message) {
                     if std::mem::replace(&mut last_sender, sender) != sender {
                         self.add_term(&sender_term(sender));
                     }
                 }
             }
-            for msgid in group.iter().flat_map(|(_, record)| record.referenced_msgids()) {
-                self.add_term(&reference_term(msgid.stream.shard, msgid.position));
+            if self.term_version == TermVersion::V2 {
+                for msgid in group.iter().flat_map(|(_, record)| record.referenced_msgids()) {
+                    self.add_term(&reference_term(msgid.stream.shard, msgid.position));
+                }
             }
             self.current_group += 1;
-        }
-    }
-
-    fn add_text(&mut self, text: &str, buffer: &mut String) {
-        for version in [TermVersion::V2, TermVersion::V1] {
-            let depends_on_version = normalize(text, version, buffer);
-            for_each_term(buffer, |term| self.add_term(term));
-            if !depends_on_version {
-                break;
-            }
         }
     }
 
@@ -179,11 +181,14 @@ impl IndexBuilder {
             length,
             checksums,
             footer: footer.to_vec(),
-            term_version: TermVersion::V2,
+            term_version: self.term_version,
         };
         chunk.extend_from_slice(blocks);
-        let encoded = postcard::to_allocvec(&(&head, head.term_version as u8));
-        Some(Slice::append(chunk, &encoded.expect("writing to memory does not fail")))
+        let mut encoded = postcard::to_allocvec(&head).expect("writing to memory does not fail");
+        if self.term_version != TermVersion::V1 {
+            encoded.push(self.term_version as u8);
+        }
+        Some(Slice::append(chunk, &encoded))
     }
 }
 
@@ -364,22 +369,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn release_0_4_can_use_a_new_index() {
-        let mut builder =
-            IndexBuilder { groups_per_block: vec![1, 1], message_bytes: u64::MAX, ..Default::default() };
-        for text in ["Łódź", "\x1b[31mERROR"] {
-            builder.add_text(text, &mut String::new());
-        }
-        let decode_term = |term: &u128| String::from_utf8_lossy(&term.to_be_bytes()).replace('\0', "");
-        let mut terms: Vec<_> = builder.terms.keys().map(decode_term).collect();
-        terms.sort();
-        assert_eq!(terms, ["31merror", "error", "lodz", "łodz"]);
-
-        let mut chunk = Vec::new();
-        let slice = builder.append_to(&mut chunk).expect("the chunk has two blocks");
-        let header = crate::segment::slice_chunk_range(&chunk, 0, slice.range());
+    fn the_header_has_a_version_byte_only_from_feature_level_6() {
         type ReleasedHeader = (Vec<u16>, u64, usize, Vec<u32>, Vec<u8>);
-        let released: ReleasedHeader = slice.decode_index(header).expect("the version is ignored");
-        assert_eq!(released.0, [1, 1]);
+        for (level, expected) in [(5, &[][..]), (6, &[2])] {
+            let mut builder = IndexBuilder::new(FeatureLevel(level));
+            // The version must also apply to the later chunks of a segment.
+            builder.take();
+            builder.groups_per_block = vec![1, 1];
+            builder.message_bytes = u64::MAX;
+            builder.add_term("word");
+            let mut chunk = Vec::new();
+            let slice = builder.append_to(&mut chunk).expect("the chunk has two blocks");
+            let header = crate::segment::slice_chunk_range(&chunk, 0, slice.range());
+            let (_, version) = postcard::take_from_bytes::<ReleasedHeader>(header).expect("a valid header");
+            assert_eq!(version, expected);
+        }
     }
 }

@@ -10,7 +10,8 @@ use chat_log::disk::Disk;
 use chat_protocol::{UnixMillis, search};
 use chat_state::{
     channels::history::{ConversationKey, Matches, PageRange, Query, Search},
-    command::{ChannelCommand, MessageKind, Target},
+    command::{ChannelCommand, Command, CommonCommand, MessageKind, Target},
+    ids::{FeatureLevel, ShardId},
     settings::Settings,
 };
 
@@ -112,7 +113,21 @@ fn every_search_matches_the_list_of_sent_messages() {
 
 #[test]
 fn the_index_finds_folded_words_and_references() {
-    let (mut team, mut node) = (TestRoom::new(), indexing_node());
+    assert_finds_folded_words_and_references(TestRoom::new());
+}
+
+#[test]
+fn folded_words_and_references_are_found_despite_an_index_of_level_5() {
+    let mut team = TestRoom::at_legacy_level();
+    for shard in [ShardId::DIRECTORY, SHARD] {
+        let raise = Command::Common(CommonCommand::RaiseLevel(FeatureLevel(5)));
+        expect_event(team.room.propose_as_node(team.node, shard, raise));
+    }
+    assert_finds_folded_words_and_references(team);
+}
+
+fn assert_finds_folded_words_and_references(mut team: TestRoom) {
+    let mut node = indexing_node();
     let (user, channel) = (team.users[0], team.channels[0]);
     let cases = [
         ("Łódź", "", "text=lodz"),

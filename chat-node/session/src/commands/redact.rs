@@ -9,7 +9,7 @@ use chat_protocol::{Line, multiline::split_pieces, name, wire_sizes::MAX_BODY_TE
 use chat_state::{
     channels::history::{ConversationKey, ConversationPart, PageRange, Query, Record, RecordFilter},
     command::{Attribution, ChannelCommand, Command, Message, MessageKind, Target},
-    ids::{PersonId, UserId},
+    ids::{FeatureLevel, PersonId, UserId},
     outcome::Refusal,
 };
 
@@ -20,6 +20,9 @@ use crate::{
     types::LineOutcome,
     worker::history_job::QueryResult,
 };
+
+/// The first feature level (log format version) that stores whether a deleted message had several lines.
+const SEVERAL_LINES_SINCE: FeatureLevel = FeatureLevel(6);
 
 impl Request<'_> {
     pub(crate) fn redact(&mut self, line: &Line<'_>) -> LineOutcome {
@@ -118,7 +121,8 @@ impl Request<'_> {
                 age_seconds,
                 is_by_author,
                 is_reaction: !sent.kind.is_text(),
-                has_several_lines: has_several_lines(sent, written),
+                has_several_lines: replicas.shard(shard).level() >= SEVERAL_LINES_SINCE
+                    && has_several_lines(sent, written),
             }
             .encode(),
             id: None,

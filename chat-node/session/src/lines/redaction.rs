@@ -18,7 +18,7 @@ pub(crate) struct Redaction<'a> {
     pub(crate) is_by_author: bool,
     pub(crate) is_reaction: bool,
     /// Whether clients without `draft/multiline` received the message as several lines. This value is stored
-    /// only if it is set, and older nodes ignore it.
+    /// only if it is set.
     pub(crate) has_several_lines: bool,
 }
 

@@ -146,8 +146,7 @@ impl Snapshot {
     /// segments.
     pub fn retention(&self) -> Option<Retention> {
         let History::Summarized(summaries) = &self.history else { return None };
-        let common = &self.state.common;
-        Some(Retention::new(summaries, common.position, common.time_ms, common.history_limits().max_bytes))
+        Some(Retention::new(summaries, &self.state.common))
     }
 
     /// Returns the position up to which messages have been persisted and dropped from memory.

@@ -14,7 +14,10 @@ use super::{
     ConversationKey, MessageStamp, conversation_summary::Summary, packed_summaries::PackedSummaries,
     removals::Removals, summaries::Summaries,
 };
-use crate::ids::{PersonId, Position};
+use crate::{
+    common::CommonState,
+    ids::{FeatureLevel, PersonId, Position},
+};
 
 /// Records which messages have expired or were erased. Applies to all conversations of a shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -97,6 +100,8 @@ impl Redactions {
 #[derive(Clone, Debug)]
 pub struct Retention {
     pub position: Position,
+    /// The shard's feature level (log format version) at `position`, which limits the format of new segments.
+    pub level: FeatureLevel,
     /// The shard's clock at `position`, in Unix milliseconds.
     pub time_ms: u64,
     /// The size limit of the shard's history, in bytes.
@@ -133,15 +138,16 @@ impl LaneRetention<'_> {
 }
 
 impl Retention {
-    pub(crate) fn new(summaries: &Summaries, position: Position, time_ms: u64, max_bytes: u64) -> Self {
+    pub(crate) fn new(summaries: &Summaries, common: &CommonState) -> Self {
         let Summaries { deleted_at, freed_at, .. } = *summaries;
         let starts = summaries.conversations.iter();
         let starts =
             starts.filter_map(|(key, summary)| Some((*key, RetainedRange::from_summary(summary)?))).collect();
         Self {
-            position,
-            time_ms,
-            max_bytes,
+            position: common.position,
+            level: common.level,
+            time_ms: common.time_ms,
+            max_bytes: common.history_limits().max_bytes,
             deleted_at,
             freed_at,
             redactions: summaries.redactions.clone(),

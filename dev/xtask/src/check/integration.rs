@@ -32,7 +32,7 @@ pub(super) fn charts(runner: &Runner, tools: &Tools) -> Result<()> {
 pub(super) fn run_browser_tests(runner: &Runner, selection_args: &[&str]) -> Result<()> {
     let mut needed = [packages::JAVASCRIPT, &["chromium"]].concat();
     if selection_args == ["--tier", "extended"] {
-        needed.extend(["firefox-esr", "faketime"]);
+        needed.extend(packages::EXTENDED_BROWSER_TESTS);
     }
     packages::run_or_skip(&needed, runner, "the web client in a browser", LONG_TIMEOUT, || {
         sources::install_npm_packages("dev/e2e/page")?;

@@ -14,6 +14,8 @@ use crate::{
 
 pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
 pub(super) const PYTHON: &[&str] = &["flake8", "mypy"];
+/// The additional packages that the browser tests of the extended tier need.
+pub(super) const EXTENDED_BROWSER_TESTS: &[&str] = &["firefox-esr", "faketime"];
 pub(super) const PIP: &[&str] = &["python3-pip"];
 pub(super) const WEBHOOK_SENDER_TESTS: &str = "tests with webhook senders";
 
@@ -197,6 +199,7 @@ mod tests {
             .flat_map(|group| group.packages)
             .chain(JAVASCRIPT)
             .chain(PYTHON)
+            .chain(EXTENDED_BROWSER_TESTS)
             .chain(&["chromium"]);
         let mut named: Vec<_> = named.copied().collect();
         let mut needed: Vec<_> = FOR_TESTS.iter().chain(&[GO]).map(|required| required.package).collect();

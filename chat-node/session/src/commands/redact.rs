@@ -94,9 +94,13 @@ impl Request<'_> {
             // Address the redaction to the recipient's current user ID, via the shard of the original
             // message.
             let person = PersonId::new(*recipient, account);
-            *recipient = self.current_user_of(person, written).unwrap_or(*recipient);
+            let current_user = self.current_user_of(person, written);
+            *recipient = current_user.unwrap_or(*recipient);
             to_nick = match replicas.addressee(written) {
                 Some(addressee) if addressee.id == *recipient => addressee.name.to_owned(),
+                // The original recipient may remain as a guest after its account was deleted. That guest's
+                // current nick must not rename the conversation with the deleted account.
+                _ if current_user.is_none() => written.to_owned(),
                 _ => replicas.nick_or(*recipient, written),
             };
             attribution = self.attribution(shard, &Target::User { user: *recipient });

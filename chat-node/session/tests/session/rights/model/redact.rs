@@ -30,6 +30,10 @@ impl Model {
             let nick = if is_own_name { target } else { nicks.first().copied().unwrap_or(target) };
             Side { user, nick, original: user }
         });
+        // Unspecified: whether a client that took over the mailbox of a since deleted account is notified.
+        if original.addressed.is_none() && to.is_some_and(|to| self.account_name(to.user).is_none()) {
+            return None;
+        }
         // The clients of a deleted account stay as guests, and still show the message.
         let former = original.addressed.filter(|_| to.is_some_and(|to| self.nicks_of(to.user).is_empty()));
         let told = self.devices(|session| {

@@ -100,7 +100,8 @@ impl Client {
             return false;
         };
         let own = self.sessions.last().and_then(|session| reference.user(&session.username));
-        stored_copies(line, reference).any(|event| {
+        // A retry is stored again if the recipient has become another user. A new line is the latest copy.
+        stored_copies(line, reference).last().is_some_and(|event| {
             let EventKind::Message { target: Target::User { user }, message, .. } = &event.kind else {
                 return false;
             };

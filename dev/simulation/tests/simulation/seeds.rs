@@ -17,10 +17,11 @@ const SEED_COUNT_VAR: &str = "SIMULATION_SEEDS";
 /// - 191: The store loses a snapshot but no entries.
 /// - 213: The last entry that a node read is compacted while the node is partitioned.
 /// - 294: A member restarts from an old copy of its disk and contacts the leader that it had replaced.
+/// - 436: A retried direct message is stored for two successive users of one account.
 /// - 718: A Raft node has applied all entries while its worker is still fetching the last one.
 /// - 1137: A delayed `NICK` from a client's previous connection closes its current connection.
 /// - 1446: In a compressed block, an erased text appears as the prefix of another text.
-const REGRESSION_SEEDS: [u64; 6] = [191, 213, 294, 718, 1137, 1446];
+const REGRESSION_SEEDS: [u64; 7] = [191, 213, 294, 436, 718, 1137, 1446];
 
 fn seed_count() -> u64 {
     match std::env::var(SEED_COUNT_VAR) {

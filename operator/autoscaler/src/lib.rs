@@ -70,11 +70,26 @@ pub struct Observation {
 }
 
 /// The result of a scaling decision: the desired replica count and the reason for it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
     pub replicas: u32,
-    /// A one-line, human-readable explanation of the replica count.
+    /// A one-line, human-readable explanation of the replica count. It may be empty if the count is unchanged.
     pub reason: String,
+    /// The forecast on which the decision is based. `None` if the policy has no objective.
+    pub forecast: Option<Forecast>,
+}
+
+/// The demand forecast of a scaling decision, and the headroom that was added to it. Amounts are in clients.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Forecast {
+    /// Estimated number of clients that want to be connected now.
+    pub demand: f64,
+    /// How far ahead the forecast looks. This is about the time that a new node needs to start.
+    pub horizon: Duration,
+    /// Demand that is expected after `horizon`.
+    pub expected: f64,
+    /// Capacity that is reserved in addition to `expected`.
+    pub headroom: f64,
 }
 
 /// The autoscaler of one room. Holds the load history that scaling decisions depend on.

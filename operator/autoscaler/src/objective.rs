@@ -174,7 +174,8 @@ impl ObjectiveScaler {
                 _ => (replicas, "; not scaling down until the load falls further and stays low"),
             }
         };
-        Decision { replicas, reason: reason + why }
+        let forecast = crate::Forecast { demand: clients, horizon, expected, headroom: capacity - expected };
+        Decision { replicas, reason: reason + why, forecast: Some(forecast) }
     }
 
     /// Records that the room is full at `now`, and returns the scale-up factor. The factor is larger if the

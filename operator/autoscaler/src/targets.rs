@@ -55,7 +55,8 @@ impl TargetScaler {
         }
         self.adjust_for_forecast(policy, now, &mut recommended);
         self.record(policy, Sample { replicas: *replicas, needed: recommended.replicas }, now);
-        let decision = |replicas, why: &str| Decision { replicas, reason: recommended.reason + why };
+        let decision =
+            |replicas, why: &str| Decision { replicas, reason: recommended.reason + why, forecast: None };
         if *replicas < policy.min || *replicas > policy.max {
             let replicas = (*replicas).clamp(policy.min, policy.max);
             return decision(replicas, "; the replica count is outside the configured minimum and maximum");

@@ -19,6 +19,7 @@ mod crd_revision;
 mod data;
 mod experiment;
 mod experiment_arm;
+mod experiment_threshold;
 mod hook;
 mod mode;
 mod network;
@@ -44,12 +45,13 @@ pub use crd_revision::{CRD_REVISIONS_FIELD, CrdRevisions, HasCrdRevision};
 pub use data::{DataLoss, RoomData};
 pub use experiment::{
     ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, InitialState, Load, RandomSessions, Slo,
-    Stage, Threshold,
+    Stage,
 };
 pub use experiment_arm::{
     Arm, ExternalPolicy, Hindsight, Hpa, HpaBehavior, HpaMetricType, HpaPolicy, HpaPolicyType, HpaRules,
     HpaSelectPolicy, HpaTolerance, NodeStartupTime,
 };
+pub use experiment_threshold::Threshold;
 pub use hook::Hook;
 pub use mode::{
     CaSource, FaultTolerance, JetStreamStore, KeyRef, ManagedStore, Mode, PostgresStore, Retain,

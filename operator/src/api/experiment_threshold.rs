@@ -1,0 +1,39 @@
+//! The pass/fail limits of a ChatExperiment.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A pass/fail limit on a result metric. The experiment fails if the limit is violated.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [{
+    "rule": "has(self.max) || has(self.min)",
+    "message": "set max, min or both"
+}]))]
+pub struct Threshold {
+    /// Name of the entry in `spec.arms` that this threshold applies to. Defaults to all entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub arm: Option<String>,
+
+    /// Name of the metric to check, such as waitingPercent or nodeMinutes. Valid names are the keys of a
+    /// run's summary in results.json. The limits apply to the median over all repetitions.
+    #[schemars(length(min = 1, max = 100))]
+    pub figure: String,
+
+    /// Name of an entry in `spec.arms` to use as a baseline.
+    ///
+    /// If set, `min` and `max` limit the metric's difference from the baseline. The check fails only if the
+    /// whole 95% confidence interval of that difference is outside the limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub versus: Option<String>,
+
+    /// Maximum allowed value of the metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max: Option<f64>,
+
+    /// Minimum allowed value of the metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min: Option<f64>,
+}

@@ -5,10 +5,13 @@
 //! - Baseline autoscalers: the Kubernetes HPA (`hpa.rs`), and an oracle that knows future demand
 //!   (`hindsight.rs`).
 //! - The simulation loop (`simulation.rs`) and its numerical model of a room (`room.rs`).
-//! - Shared by real and simulated runs: samples (`sample.rs`, `recorder.rs`), the metrics computed from them
-//!   (`metrics.rs`), and confidence intervals for comparing runs (`statistics.rs`).
+//! - Shared by real and simulated runs: samples and scaling decisions (`sample.rs`, `decision.rs`,
+//!   `recorder.rs`), the metrics computed from them (`metrics.rs`, `forecast_error.rs`), and confidence
+//!   intervals for comparing runs (`statistics.rs`).
 
+pub mod decision;
 pub mod demand;
+mod forecast_error;
 pub mod hindsight;
 pub mod hpa;
 pub mod metrics;

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::sample::{Node, Totals};
+use crate::{
+    forecast_error::ForecastError,
+    sample::{Node, Totals},
+};
 
 /// Minimum value of Jain's fairness index at which clients count as evenly distributed across nodes.
 const MIN_FAIRNESS: f64 = 0.95;
@@ -64,6 +67,11 @@ pub struct Summary {
     /// `None` if that baseline is unavailable, as in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_multiple: Option<f64>,
+    /// Weighted absolute percentage error (WAPE) of the autoscaler's demand forecasts.
+    ///
+    /// `None` if the autoscaler reported no forecasts, and in older result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast_error_percent: Option<f64>,
     pub node_minutes: f64,
     /// Average number of reconnects per client per hour, including reconnects caused by rebalancing.
     pub reconnects_per_client_hour: f64,
@@ -115,6 +123,7 @@ pub(crate) struct MetricsAccumulator {
     settled_at: f64,
     provisioned_seconds: f64,
     slow_provisioned_seconds: f64,
+    forecast_error: ForecastError,
 }
 
 /// Tracks the total, current and longest duration for which a condition was true, in seconds.
@@ -162,6 +171,7 @@ impl MetricsAccumulator {
         self.node_seconds += f64::from(totals.running) * step;
         self.actions += u32::from(self.replicas.replace(replicas).is_some_and(|before| before != replicas));
         self.p99.extend(Some(totals.p99_ms).filter(|delay| *delay > 0.0));
+        self.forecast_error.add_sample(totals);
         if !config.has_slo {
             return;
         }
@@ -181,6 +191,11 @@ impl MetricsAccumulator {
         }
     }
 
+    /// Adds a forecast that was made at the time of the latest sample.
+    pub(crate) fn add_forecast(&mut self, forecast: &autoscaler::Forecast) {
+        self.forecast_error.add_forecast(self.time, forecast);
+    }
+
     pub(crate) fn summary(mut self, config: &MetricsConfig, reconnects: u64) -> Summary {
         let ratio = |part: f64, whole: f64| if whole > 0.0 { part / whole } else { 0.0 };
         let of_time = |part: f64| ratio(100.0 * part, self.time);
@@ -195,6 +210,7 @@ impl MetricsAccumulator {
             excess_percent: Some(of_time(self.excess)),
             scaling_actions: Some(self.actions),
             cost_multiple: config.ideal_mean_nodes.map(|nodes| ratio(self.node_seconds, nodes * self.time)),
+            forecast_error_percent: self.forecast_error.percent(),
             node_minutes: self.node_seconds / 60.0,
             reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.client_seconds),
             p99_ms: self.p99.get(self.p99.len() / 2).copied().unwrap_or_default(),
@@ -261,6 +277,7 @@ pub(crate) mod tests {
             excess_percent: Some(100.0),
             scaling_actions: Some(2),
             cost_multiple: Some(17.0 / 16.0),
+            forecast_error_percent: None,
             node_minutes: 17.0 / 60.0,
             reconnects_per_client_hour: 180.0,
             p99_ms: 2.0,

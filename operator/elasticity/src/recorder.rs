@@ -6,6 +6,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
+    decision::ScalingDecision,
     metrics::{MetricsAccumulator, MetricsConfig, Summary},
     sample::{Node, Sample, Totals},
 };
@@ -34,6 +35,8 @@ pub struct Recording {
     pub rows: Vec<Totals>,
     /// Duration of each scale-up, in seconds, from the request until the new nodes were serving.
     pub scale_up_seconds: Vec<f64>,
+    /// The scaling decisions, in chronological order.
+    pub decisions: Vec<ScalingDecision>,
 }
 
 #[derive(Clone, Debug)]
@@ -45,12 +48,13 @@ pub struct Recorder {
     samples: Vec<(Totals, NodeConnections)>,
     rows: Vec<Totals>,
     starts: StartTimeTracker,
+    decisions: Vec<ScalingDecision>,
 }
 
 impl Recorder {
     pub fn new(config: MetricsConfig, intervals: Intervals) -> Self {
-        let (metrics, samples, rows, starts) = Default::default();
-        Self { config, intervals, sample_count: 0, metrics, samples, rows, starts }
+        let (metrics, samples, rows, starts, decisions) = Default::default();
+        Self { config, intervals, sample_count: 0, metrics, samples, rows, starts, decisions }
     }
 
     /// Records the sample for one second. `replicas` is the room's desired replica count.
@@ -72,6 +76,20 @@ impl Recorder {
         self.sample_count += 1;
     }
 
+    /// Records a scaling decision. A decision that leaves the replica count unchanged is ignored.
+    pub fn record_decision(&mut self, decision: ScalingDecision) {
+        if decision.from != decision.to {
+            self.decisions.push(decision);
+        }
+    }
+
+    /// Records the autoscaler's current forecast, for the forecast error metric.
+    ///
+    /// Call this at most once per second, after [`Self::record`], whether or not the room scales.
+    pub fn record_forecast(&mut self, forecast: &autoscaler::Forecast) {
+        self.metrics.add_forecast(forecast);
+    }
+
     pub fn finish(self, reconnects: u64) -> Recording {
         let sample = |(totals, nodes): (_, Vec<_>)| Sample { totals, nodes: nodes.into_iter().collect() };
         Recording {
@@ -79,6 +97,7 @@ impl Recorder {
             samples: self.samples.into_iter().map(sample).collect(),
             rows: self.rows,
             scale_up_seconds: self.starts.measured,
+            decisions: self.decisions,
         }
     }
 }

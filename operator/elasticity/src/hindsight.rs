@@ -9,6 +9,9 @@ use crate::demand::Demand;
 pub struct Hindsight {
     /// Ideal number of replicas for each second of the run.
     replicas: Vec<u32>,
+    capacity: u32,
+    lead_seconds: usize,
+    min_replicas: u32,
 }
 
 impl Hindsight {
@@ -28,13 +31,25 @@ impl Hindsight {
             coming.pop_front_if(|(later, _)| *later - at > lead);
             replicas[at] = coming[0].1;
         }
-        Self { replicas }
+        Self { replicas, capacity, lead_seconds: lead, min_replicas }
     }
 
     /// Returns the replica count for the second that starts at `now`.
     pub fn replicas(&self, now: Duration) -> u32 {
         let at = (now.as_secs() as usize).min(self.replicas.len().saturating_sub(1));
         self.replicas.get(at).copied().unwrap_or(1)
+    }
+
+    /// Returns the reason for the replica count at `now`.
+    pub fn explain(&self, now: Duration) -> String {
+        let Self { capacity, lead_seconds, min_replicas, .. } = self;
+        let replicas = self.replicas(now);
+        let peak = format!("the peak demand of the next {lead_seconds} s");
+        if replicas == *min_replicas {
+            format!("{peak} fits the minimum size of the room, at {capacity} clients per node")
+        } else {
+            format!("{peak} needs {replicas} nodes at {capacity} clients each")
+        }
     }
 
     pub fn mean_replicas(&self) -> f64 {

@@ -7,6 +7,7 @@
 //! wherever the controller does, because rounding errors can change the result by a whole pod.
 
 mod behavior;
+mod explanation;
 mod metric;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use std::{collections::VecDeque, time::Duration};
 
 pub use behavior::{Amount, Behavior, Rules, ScalingPolicy, SelectPolicy};
 use behavior::{DOWN_STABILIZATION, ScaleEvents};
+use explanation::Stages;
 pub use metric::Metric;
 
 /// Interval between HPA syncs: the default of `--horizontal-pod-autoscaler-sync-period`.
@@ -51,6 +53,8 @@ pub struct Hpa {
     /// Recent recommendations as `(time, replicas)`, oldest first. Empty only before the first sync.
     recommendations: VecDeque<(Duration, u32)>,
     scale_events: ScaleEvents,
+    /// Intermediate results of the latest sync, or `None` if that sync did not use the metric.
+    last_stages: Option<Stages>,
 }
 
 impl Hpa {
@@ -61,6 +65,20 @@ impl Hpa {
             next_sync: SYNC_PERIOD,
             recommendations: VecDeque::new(),
             scale_events: ScaleEvents::default(),
+            last_stages: None,
+        }
+    }
+
+    pub fn metric(&self) -> Metric {
+        self.settings.metric
+    }
+
+    /// Returns the reason why the latest sync changed the replica count.
+    pub fn explain_change(&self) -> String {
+        let Settings { min, max, .. } = self.settings;
+        match self.last_stages {
+            Some(stages) => explanation::explain(&self.settings, stages),
+            None => format!("the replica count is outside minReplicas ({min}) and maxReplicas ({max})"),
         }
     }
 
@@ -92,6 +110,7 @@ impl Hpa {
     fn desired_replicas(&mut self, pods: Pods, now: Duration) -> u32 {
         let Settings { min, max, .. } = self.settings;
         let replicas = pods.replicas;
+        self.last_stages = None;
         // Manually scaling to zero disables the autoscaler.
         if replicas == 0 && min > 0 {
             return 0;
@@ -113,13 +132,16 @@ impl Hpa {
         let lowest = self.recent_recommendations(up, now).fold(recommended, u32::min);
         let highest = self.recent_recommendations(down, now).fold(recommended, u32::max);
         self.recommendations.push_back((now, recommended));
-        bounded(match &self.settings.behavior {
+        let (stabilized, rate_limited) = match &self.settings.behavior {
             Some(behavior) => {
-                self.scale_events.apply_rate_limit(behavior, replicas, replicas.clamp(lowest, highest), now)
+                let stabilized = replicas.clamp(lowest, highest);
+                (stabilized, self.scale_events.apply_rate_limit(behavior, replicas, stabilized, now))
             }
             // The legacy algorithm can scale up towards a peak that has already passed.
-            None => highest.min(replicas.saturating_mul(2).max(4)),
-        })
+            None => (highest, highest.min(replicas.saturating_mul(2).max(4))),
+        };
+        self.last_stages = Some(Stages { pods, recommended, stabilized, rate_limited });
+        bounded(rate_limited)
     }
 
     fn recent_recommendations(&self, window: Duration, now: Duration) -> impl Iterator<Item = u32> {

@@ -1,12 +1,16 @@
 //! A numerical model of a room that advances in steps of one second.
 //!
 //! Clients behave as in a real run: a round-robin load balancer assigns them to nodes, and a rejected client
-//! retries after 200 ms.
+//! retries after 200 ms. The code that starts and stops nodes is in `room/lifecycle.rs`.
+
+mod lifecycle;
+
+use std::time::Duration;
 
 use autoscaler::{Load, Observation, REBALANCE_INTERVAL, Rebalance, Saturation};
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 
-use crate::{sample::Node, saturating_u32};
+use crate::{RandomStream, rollout::Strategy, sample::Node, saturating_u32, simulation::Scenario};
 
 const ATTEMPTS_PER_SECOND: usize = 5;
 /// Number of seconds for which a simulated node reports itself as overloaded after it has rejected a client.
@@ -17,6 +21,7 @@ const RECONNECT_RESERVE_DIVISOR: u32 = 10;
 /// A node counts as nearly full if at most `capacity / NEARLY_FULL_MARGIN_DIVISOR` of its connection slots
 /// are free. Only a nearly full node reports that it is rejecting clients.
 const NEARLY_FULL_MARGIN_DIVISOR: u32 = 10;
+
 /// A simulated room: its chat nodes, its clients and the load balancer between them.
 pub(crate) struct Room {
     capacity: u32,
@@ -24,6 +29,12 @@ pub(crate) struct Room {
     pub(crate) nodes: Vec<Node>,
     /// Simulation state of each node, in the same order as `nodes`.
     states: Vec<NodeState>,
+    /// The desired replica count. During a rollout, the room can have more nodes than this.
+    replicas: u32,
+    strategy: Strategy,
+    /// Whether any node is outdated or draining.
+    is_rolling_out: bool,
+    start_times: Box<dyn Iterator<Item = Duration>>,
     started: u32,
     /// Number of waiting clients that have never been connected.
     waiting_new: u32,
@@ -43,18 +54,27 @@ pub(crate) struct Room {
 struct NodeState {
     serves_at: u64,
     overrun_until: u64,
-    /// Number of clients that the node still has to disconnect for rebalancing.
+    /// Number of clients that the node still has to disconnect for rebalancing or draining.
     remaining_disconnects: u32,
-    /// Number of clients that the node disconnects per second while rebalancing.
+    /// Number of clients that the node disconnects per second while rebalancing or draining.
     disconnect_rate: u32,
+    /// Whether the current rollout still has to stop the node.
+    is_outdated: bool,
+    /// Second in which a rollout stopped the node. The node accepts no clients from then on, and exits once it
+    /// has none.
+    draining_since: Option<u64>,
 }
 
 impl Room {
-    pub(crate) fn new(capacity: u32, nodes: u32, rng: Xoshiro256PlusPlus) -> Self {
+    pub(crate) fn new(scenario: &Scenario<'_>) -> Self {
         let mut room = Self {
-            capacity,
+            capacity: scenario.capacity,
             nodes: Vec::new(),
             states: Vec::new(),
+            replicas: scenario.nodes,
+            strategy: Strategy::for_room(scenario.is_stateful),
+            is_rolling_out: false,
+            start_times: Box::new(scenario.start_time.samples(scenario.seed)),
             started: 0,
             waiting_new: 0,
             waiting_reconnecting: 0,
@@ -63,9 +83,9 @@ impl Room {
             connected: 0,
             reconnects: 0,
             now: 0,
-            rng,
+            rng: RandomStream::Departures.generator(scenario.seed),
         };
-        (0..nodes).for_each(|_| room.start_node(0));
+        (0..scenario.nodes).for_each(|_| room.add_node(NodeState::default()));
         room
     }
 
@@ -74,42 +94,7 @@ impl Room {
     }
 
     pub(crate) fn replicas(&self) -> u32 {
-        saturating_u32(self.nodes.len())
-    }
-
-    pub(crate) fn start_node(&mut self, seconds: u64) {
-        self.started += 1;
-        let name = format!("node-{}", self.started).into();
-        self.nodes.push(Node { name, connections: 0, serves: seconds == 0 });
-        self.states.push(NodeState { serves_at: self.now.saturating_add(seconds), ..NodeState::default() });
-    }
-
-    /// Stops one node, as a scale-down would.
-    ///
-    /// If `stop_newest` is true, the newest node is stopped. Otherwise, the node is chosen in this order:
-    ///
-    /// 1. the starting node that is furthest from being ready
-    /// 2. the serving node with the fewest clients
-    pub(crate) fn stop_node(&mut self, stop_newest: bool) {
-        let keep_priority = |at: &usize| {
-            let node = &self.nodes[*at];
-            (node.serves, node.connections, std::cmp::Reverse(self.states[*at].serves_at))
-        };
-        let all = 0..self.nodes.len();
-        if let Some(at) = if stop_newest { all.last() } else { all.min_by_key(keep_priority) } {
-            self.remove(at);
-        }
-    }
-
-    /// Kills the oldest serving node. Returns `false` if no node is serving.
-    pub(crate) fn kill_node(&mut self) -> bool {
-        self.nodes.iter().position(|node| node.serves).map(|at| self.remove(at)).is_some()
-    }
-
-    fn remove(&mut self, at: usize) {
-        self.disconnect(at, self.nodes[at].connections);
-        self.nodes.remove(at);
-        self.states.remove(at);
+        self.replicas
     }
 
     fn disconnect(&mut self, at: usize, clients: u32) {
@@ -166,7 +151,7 @@ impl Room {
         self.connected -= count;
     }
 
-    /// Advances the simulation by one second: rebalances clients, then connects waiting clients.
+    /// Advances the simulation by one second: rebalances and drains nodes, then connects waiting clients.
     ///
     /// A node that becomes ready in this second receives clients from the next second on.
     pub(crate) fn advance_one_second(&mut self) {
@@ -181,7 +166,7 @@ impl Room {
         self.now += 1;
         self.connect();
         for (node, state) in self.nodes.iter_mut().zip(&self.states) {
-            node.serves = state.serves_at <= self.now;
+            node.serves = state.serves_at <= self.now && state.draining_since.is_none();
         }
     }
 
@@ -230,18 +215,21 @@ impl Room {
     /// Writes the room's current state into `observation`, the autoscaler's input.
     ///
     /// Each client is assumed to receive `messages_per_second` messages per second.
-    pub(crate) fn observe(&self, messages_per_second: u32, observation: &mut Observation) {
+    pub(crate) fn observe(&self, messages_per_second: f64, observation: &mut Observation) {
         let nearly_full = self.capacity - self.capacity / NEARLY_FULL_MARGIN_DIVISOR;
         let load = |(node, state): (&Node, &NodeState)| {
-            node.serves.then(|| Load {
+            let is_draining = state.draining_since.is_some();
+            (node.serves || is_draining).then(|| Load {
                 connections: node.connections,
-                deliveries: node.connections.saturating_mul(messages_per_second),
-                is_overrun: self.now < state.overrun_until && node.connections >= nearly_full,
+                is_closed: is_draining,
+                // Adding 0.5 rounds to the nearest integer, and is faster than `round`.
+                deliveries: (f64::from(node.connections) * messages_per_second + 0.5) as u32,
+                is_overrun: !is_draining && self.now < state.overrun_until && node.connections >= nearly_full,
                 ..Load::default()
             })
         };
         observation.replicas = self.replicas();
-        observation.is_healthy = self.nodes.iter().all(|node| node.serves);
+        observation.is_healthy = !self.is_rolling_out && self.nodes.iter().all(|node| node.serves);
         observation.nodes.clear();
         observation.nodes.extend(self.nodes.iter().zip(&self.states).map(load));
     }

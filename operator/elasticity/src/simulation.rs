@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use autoscaler::Observation;
+use autoscaler::{Decision, Observation};
 
 use crate::{
-    RandomStream,
+    controller::{self, Controller},
     demand::{Demand, DemandSample},
     recorder::{Recorder, Recording},
     room::Room,
@@ -20,6 +20,10 @@ pub enum Fault {
     ReconnectPercent(u32),
     /// The given number of nodes crash, and replacement nodes are started.
     KillNodes(u32),
+    /// The operator restarts. See [`Controller::restart_operator`].
+    RestartOperator,
+    /// Every node is replaced gracefully, in the order of the room's [`crate::rollout::Strategy`].
+    Rollout,
 }
 
 /// All inputs of a simulated run except the autoscaler.
@@ -38,43 +42,50 @@ pub struct Scenario<'a> {
     /// rebalancing.
     pub rebalance_rate: u32,
     /// Number of messages that each client receives per second.
-    pub messages_per_second: u32,
-    /// Whether the room scales down like a StatefulSet, which stops the newest node first. Otherwise, the
-    /// least loaded node stops first.
+    pub messages_per_second: f64,
+    /// Whether the room behaves like a StatefulSet, which stops the newest node first and restarts its nodes
+    /// in place. Otherwise, the least loaded node stops first, and a rollout starts an additional node.
     pub is_stateful: bool,
 }
 
-/// An autoscaler callback. It receives an observation and the simulated time, and returns the desired replica
-/// count.
-pub type DecideFn<'a, E> = dyn FnMut(&Observation, Duration) -> Result<u32, E> + 'a;
-
-/// Simulates `scenario` with the autoscaler `decide`, and returns the recording. Stops at the first error
-/// from `decide` and returns that error.
-pub fn simulate<E>(
+/// Simulates `scenario` with the autoscaler `controller`, and returns the recording. Stops at the first error
+/// from `controller` and returns that error.
+pub fn simulate<C: Controller>(
     scenario: &Scenario<'_>,
     recorder: Recorder,
-    decide: &mut DecideFn<'_, E>,
-) -> Result<Recording, E> {
-    let mut error = None;
-    // `run` is not generic, so it is compiled in this crate and stays optimized in debug builds of other
-    // crates.
-    let recording =
-        run(scenario, recorder, &mut |seen, now| decide(seen, now).map_err(|why| error = Some(why)).ok());
-    error.map_or(Ok(recording), Err)
+    controller: &mut C,
+) -> Result<Recording, C::Error> {
+    let mut erased = ErrorKeeper { controller, error: None };
+    let recording = run(scenario, recorder, &mut erased);
+    erased.error.map_or(Ok(recording), Err)
+}
+
+/// Wraps a controller and stores its error, so that [`run`] does not depend on the type of the error.
+///
+/// `run` is thus not generic. It is compiled in this crate and stays optimized in debug builds of other crates.
+struct ErrorKeeper<'a, C: Controller> {
+    controller: &'a mut C,
+    error: Option<C::Error>,
+}
+
+impl<C: Controller> Controller for ErrorKeeper<'_, C> {
+    type Error = ();
+
+    fn decide(&mut self, observation: &Observation, now: Duration) -> Result<Decision, ()> {
+        self.controller.decide(observation, now).map_err(|error| self.error = Some(error))
+    }
+
+    fn restart_operator(&mut self, now: Duration) {
+        self.controller.restart_operator(now);
+    }
 }
 
 fn run(
     scenario: &Scenario<'_>,
     mut recorder: Recorder,
-    decide: &mut dyn FnMut(&Observation, Duration) -> Option<u32>,
+    controller: &mut dyn Controller<Error = ()>,
 ) -> Recording {
-    let mut room =
-        Room::new(scenario.capacity, scenario.nodes, RandomStream::Departures.generator(scenario.seed));
-    let mut times = scenario.start_time.samples(scenario.seed);
-    let mut start_node = |room: &mut Room| {
-        let seconds = times.next().map_or(1, |time| time.as_secs_f64().round() as u64);
-        room.start_node(seconds.max(1));
-    };
+    let mut room = Room::new(scenario);
     let mut faults = scenario.faults.iter().peekable();
     let mut observation = Observation { replicas: 0, nodes: Vec::new(), is_healthy: true };
     room.add_clients(scenario.demand.initial_clients);
@@ -85,10 +96,9 @@ fn run(
         while let Some((_, fault)) = faults.next_if(|(at, _)| at.as_secs() <= room.now) {
             match fault {
                 Fault::ReconnectPercent(percent) => room.drop_connections(*percent),
-                Fault::KillNodes(nodes) => {
-                    let killed = (0..*nodes).take_while(|_| room.kill_node()).count();
-                    (0..killed).for_each(|_| start_node(&mut room));
-                }
+                Fault::KillNodes(nodes) => room.kill_nodes(*nodes),
+                Fault::RestartOperator => controller.restart_operator(Duration::from_secs(room.now)),
+                Fault::Rollout => room.start_rollout(),
             }
         }
         room.advance_one_second();
@@ -97,14 +107,16 @@ fn run(
             clients: *clients,
             connected: room.connected,
             serving: saturating_u32(room.nodes.iter().filter(|node| node.serves).count()),
-            running: room.replicas(),
+            running: saturating_u32(room.nodes.len()),
             ..Totals::default()
         };
         recorder.record(totals, &room.nodes, room.replicas());
+        recorder.record_reconnects(room.reconnects);
         room.observe(scenario.messages_per_second, &mut observation);
-        let Some(replicas) = decide(&observation, Duration::from_secs(room.now)) else { break };
-        (room.replicas()..replicas).for_each(|_| start_node(&mut room));
-        (replicas..room.replicas()).for_each(|_| room.stop_node(scenario.is_stateful));
+        let now = Duration::from_secs(room.now);
+        let Ok(decision) = controller.decide(&observation, now) else { break };
+        room.scale(decision.replicas);
+        controller::record(&mut recorder, &observation, decision, now);
         if scenario.rebalance_rate > 0 {
             room.rebalance(&observation, scenario.rebalance_rate);
         }

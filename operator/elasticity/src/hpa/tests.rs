@@ -194,6 +194,28 @@ fn rules_without_policies_get_the_default_ones() {
 }
 
 #[test]
+fn a_change_is_explained_with_the_metric_and_each_limit() {
+    let mut hpa = parse_hpa("External,2,9,100,default");
+    let mut explain = |pods, second| {
+        assert_ne!(hpa.decide(pods, at(second)), pods.replicas);
+        hpa.explain_change()
+    };
+    assert_eq!(
+        explain(ready(1, 100), 15),
+        "the replica count is outside minReplicas (2) and maxReplicas (9)"
+    );
+    assert_eq!(
+        explain(ready(2, 700), 30),
+        "the External metric is 350 connections per replica and the target is 100, so the recommendation is 7; \
+         the maximum scale-up rate limits it to 6"
+    );
+    assert!(explain(ready(6, 1_100), 45).ends_with("is 11; maxReplicas is 9"));
+    assert!(explain(ready(9, 500), 400).ends_with("the recommendation is 5"));
+    assert!(explain(ready(9, 100), 415).ends_with("is 1; the stabilization window changes it to 5"));
+    assert!(explain(ready(5, 100), 900).ends_with("is 1; minReplicas is 2"));
+}
+
+#[test]
 fn extreme_numbers_do_not_overflow() {
     const MOST: u32 = u32::MAX;
     let rules = |select| format!("0 {select} 0 {MOST}/{MOST} {MOST}%/{} 0/0", u64::MAX);

@@ -1,0 +1,61 @@
+//! The interface between a run and the autoscaler that sets the replica count of its room.
+
+use std::time::Duration;
+
+use autoscaler::{Decision, Observation};
+
+use crate::{decision::ScalingDecision, recorder::Recorder};
+
+/// Time for which the built-in autoscaler makes no decisions when the operator restarts.
+///
+/// This is the duration of the operator's leader election Lease, for which the successor of a crashed
+/// operator waits.
+pub const OPERATOR_DOWNTIME: Duration = Duration::from_secs(15);
+
+/// An autoscaler that controls the replica count of a room.
+pub trait Controller {
+    type Error;
+
+    /// Returns the desired replica count. It is called once per second with the time since the start of the
+    /// run.
+    ///
+    /// The decision needs a reason only if it changes the replica count.
+    fn decide(&mut self, observation: &Observation, now: Duration) -> Result<Decision, Self::Error>;
+
+    /// Notifies the controller that the operator was restarted at `now`.
+    ///
+    /// An autoscaler that runs in the operator loses its in-memory state, and keeps the replica count for
+    /// [`OPERATOR_DOWNTIME`]. Other autoscalers do nothing.
+    fn restart_operator(&mut self, now: Duration);
+}
+
+/// Returns a decision for `replicas` without a forecast. `explain` is called only if the decision changes the
+/// observed replica count.
+#[inline]
+pub fn explained_decision(
+    observation: &Observation,
+    replicas: u32,
+    explain: impl FnOnce() -> String,
+) -> Decision {
+    let reason = if replicas == observation.replicas { String::new() } else { explain() };
+    Decision { replicas, reason, forecast: None }
+}
+
+/// Records the forecast of `decision`, and the decision itself if it changes the replica count.
+pub fn record(recorder: &mut Recorder, observation: &Observation, decision: Decision, now: Duration) {
+    if let Some(forecast) = &decision.forecast {
+        recorder.record_forecast(forecast);
+    }
+    if decision.replicas == observation.replicas {
+        return;
+    }
+    recorder.record_decision(ScalingDecision {
+        seconds: now.as_secs_f64(),
+        from: observation.replicas,
+        to: decision.replicas,
+        reason: decision.reason,
+        connected: observation.nodes.iter().flatten().map(|load| load.connections).sum(),
+        serving: observation.count_nodes_and_connections().0,
+        forecast: decision.forecast.map(Into::into),
+    });
+}

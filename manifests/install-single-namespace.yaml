@@ -3673,12 +3673,22 @@ spec:
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
+                    restartOperator:
+                      description: |-
+                        Emulates a restart of the operator: the built-in autoscaler loses its in-memory state, and makes no
+                        decisions for 15 seconds. Other autoscalers and other rooms are not affected.
+                      type: boolean
+                    rollout:
+                      description: >-
+                        Replaces all chat nodes gracefully, one at a time, as `kubectl chatroom
+                        restart` does.
+                      type: boolean
                   required:
                   - at
                   type: object
                   x-kubernetes-validations:
-                  - message: set exactly one of reconnectPercent and killNodes
-                    rule: has(self.reconnectPercent) != has(self.killNodes)
+                  - message: "set exactly one of reconnectPercent, killNodes, restartOperator: true and rollout: true"
+                    rule: "[has(self.reconnectPercent), has(self.killNodes), has(self.restartOperator) && self.restartOperator, has(self.rollout) && self.rollout].exists_one(present, present)"
                 maxItems: 100
                 type: array
               load:
@@ -3721,10 +3731,13 @@ spec:
                     type: string
                   messagesPerSecond:
                     default: 1
-                    description: Number of messages sent per second in each channel.
+                    description: >-
+                      Number of messages sent per second in each channel. For example, 0.2 is one
+                      message every five seconds.
+                    format: double
                     maximum: 3.0
-                    minimum: 1.0
-                    type: integer
+                    minimum: 0.001
+                    type: number
                   resources:
                     description: CPU and memory of the load generator pod. Ignored outside a cluster.
                     properties:
@@ -3908,10 +3921,22 @@ spec:
                     figure:
                       description: |-
                         Name of the metric to check, such as waitingPercent or nodeMinutes. Valid names are the keys of a
-                        run's summary in results.json. The limits apply to the median over all repetitions.
+                        run's summary in results.json. The limits apply to the median over all repetitions. The check fails
+                        if a run has no value for the metric.
                       maxLength: 100
                       minLength: 1
                       type: string
+                    from:
+                      description: |-
+                        Start of the time window in which the metric is measured, such as 10m. Use it to exclude a warm-up.
+                        Defaults to the start of the load.
+                      maxLength: 12
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     max:
                       description: Maximum allowed value of the metric.
                       format: double
@@ -3920,6 +3945,17 @@ spec:
                       description: Minimum allowed value of the metric.
                       format: double
                       type: number
+                    to:
+                      description: |-
+                        End of the time window in which the metric is measured, as the time since the start of the load, such
+                        as 2h. Defaults to the end of the load.
+                      maxLength: 12
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     versus:
                       description: |-
                         Name of an entry in `spec.arms` to use as a baseline.
@@ -4008,6 +4044,10 @@ spec:
                   changes.
                 properties:
                   r14eba808:
+                    default: true
+                    description: Always true.
+                    type: boolean
+                  r4c24a576:
                     default: true
                     description: Always true.
                     type: boolean

@@ -157,3 +157,12 @@
 - sample: crd.yaml
   finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CHMRimnst]*$') (must contain only modes that take no parameter: C, H, M, R, i, m, n, s and t)"
   reason: It replaces a rule that accepted the same letters, except for H and, before 0.4.0, M.
+- sample: experiment-crd.yaml
+  finding: >-
+    v1alpha1 spec.faults[]: new validation rule: [has(self.reconnectPercent), has(self.killNodes),
+    has(self.restartOperator) && self.restartOperator, has(self.rollout) && self.rollout].exists_one(present, present)
+    (set exactly one of reconnectPercent, killNodes, restartOperator: true and rollout: true)
+  reason: It replaces a rule that was the same for a fault without restartOperator and rollout.
+- sample: experiment-crd.yaml
+  finding: 'v1alpha1 spec.load.messagesPerSecond: format "double" was added'
+  reason: Every integer of the earlier range is also a valid double.

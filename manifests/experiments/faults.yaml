@@ -1,4 +1,5 @@
-# What people notice when a node dies, and when everybody loses the connection at the same moment.
+# How clients are affected when a node crashes, all clients reconnect at once, the operator restarts, and the room is
+# rolled out.
 # On this host: chatctl experiment run manifests/experiments/faults.yaml
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
@@ -7,12 +8,16 @@ spec:
   room: {node: {maxConnections: 400}}
   load:
     start: 600
-    stages: [{duration: 60s, target: 600}]
+    stages: [{duration: 75s, target: 600}]
   faults:
-    - {at: 20s, killNodes: 1}
-    - {at: 40s, reconnectPercent: 100}
+    - {at: 15s, killNodes: 1}
+    - {at: 30s, reconnectPercent: 100}
+    - {at: 40s, restartOperator: true}
+    - {at: 50s, rollout: true}
   arms:
     - name: two nodes
       room: {replicas: 2}
     - name: three nodes
       room: {replicas: 3}
+    - name: autoscaled
+      room: {autoscaling: {maxReplicas: 6, objective: {waitingPercent: 0.1}}}

@@ -1,9 +1,11 @@
 //! The ChatExperiment resource. `chatctl` can also run the same manifest on a single host.
 
+use std::ops::RangeInclusive;
+
 use k8s_openapi::apimachinery::pkg::{apis::meta::v1::Condition, util::intstr::IntOrString};
 use kube::CustomResource;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use super::{Arm, DurationText, NodeStartupTime, Resources, Threshold, shared_schemas};
@@ -112,10 +114,10 @@ pub struct Load {
     #[schemars(range(min = 2, max = 100))]
     pub channel_size: u32,
 
-    /// Number of messages sent per second in each channel.
-    #[serde(default = "one")]
-    #[schemars(range(min = 1, max = 3))]
-    pub messages_per_second: u32,
+    /// Number of messages sent per second in each channel. For example, 0.2 is one message every five seconds.
+    #[serde(default = "default_message_rate", serialize_with = "serialize_whole_as_integer")]
+    #[schemars(range(min = *Load::MESSAGE_RATE_RANGE.start(), max = *Load::MESSAGE_RATE_RANGE.end()))]
+    pub messages_per_second: f64,
 
     /// Number of clients at the start of the first stage.
     #[serde(default)]
@@ -197,8 +199,8 @@ pub struct Stage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "has(self.reconnectPercent) != has(self.killNodes)",
-    "message": "set exactly one of reconnectPercent and killNodes"
+    "rule": "[has(self.reconnectPercent), has(self.killNodes), has(self.restartOperator) && self.restartOperator, has(self.rollout) && self.rollout].exists_one(present, present)",
+    "message": "set exactly one of reconnectPercent, killNodes, restartOperator: true and rollout: true"
 }]))]
 pub struct Fault {
     /// Time at which the fault is injected, measured from the start of the load, such as 30s.
@@ -213,6 +215,15 @@ pub struct Fault {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub kill_nodes: Option<u32>,
+
+    /// Emulates a restart of the operator: the built-in autoscaler loses its in-memory state, and makes no
+    /// decisions for 15 seconds. Other autoscalers and other rooms are not affected.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restart_operator: bool,
+
+    /// Replaces all chat nodes gracefully, one at a time, as `kubectl chatroom restart` does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rollout: bool,
 }
 
 pub(super) fn one() -> u32 {
@@ -227,6 +238,22 @@ fn is_one(number: &u32) -> bool {
 impl Load {
     /// Default number of clients per channel (`channelSize`).
     pub const DEFAULT_CHANNEL_SIZE: u32 = 20;
+    /// Valid values of `messagesPerSecond`.
+    pub const MESSAGE_RATE_RANGE: RangeInclusive<f64> = 0.001..=3.0;
+}
+
+fn default_message_rate() -> f64 {
+    1.0
+}
+
+/// Writes a whole number without a fraction, so that readers that expect an integer can still parse it.
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
+fn serialize_whole_as_integer<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    if number.fract() == 0.0 {
+        serializer.serialize_i64(*number as i64)
+    } else {
+        serializer.serialize_f64(*number)
+    }
 }
 
 fn default_channel_size() -> u32 {

@@ -8,16 +8,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use autoscaler::{Load, Observation};
 use clients::endpoints::Endpoints;
 use contract::{config, metrics, ports, process::ALLOW_CRASH_VARIABLE};
-use elasticity::sample::Node;
+use elasticity::{
+    controller::{self, Controller, OPERATOR_DOWNTIME},
+    recorder::Recorder,
+    sample::Node,
+};
 use futures::future::join_all;
 use harness::{Deadline, admin::Admin};
 use k8s_openapi::{
     api::{
-        autoscaling::v2::HorizontalPodAutoscaler,
         core::v1::Pod,
         networking::v1::{NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort},
     },
@@ -25,13 +28,14 @@ use k8s_openapi::{
         apis::meta::v1::{LabelSelector, OwnerReference},
         util::intstr::IntOrString,
     },
+    jiff::Timestamp,
 };
 use kube::{
-    Api, Client, Resource, ResourceExt,
+    Api, Client, ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
 };
 use operator::{
-    api::{ChatRoom, ChatRoomSpec, Mode, Retain},
+    api::{Autoscaling, ChatRoom, ChatRoomSpec, Mode, Retain},
     names, pods,
     report::condition_types::{self, find},
 };
@@ -41,6 +45,8 @@ use tokio::{net::lookup_host, time::sleep};
 use super::{
     admin::admin_request,
     arm::{Arm, Scaler},
+    cluster_decisions::{ObservedChanges, Report},
+    cluster_hpa::ClusterHpa,
     environment::Room,
     hpa_config::Target,
     run_conditions,
@@ -58,8 +64,6 @@ const TERMINATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Maximum duration of a Kubernetes API server outage that an experiment tolerates.
 const MAX_API_OUTAGE: Duration = Duration::from_secs(30);
-/// Timeout for an HPA to get its first CPU metrics for new pods. Some metrics servers need a minute.
-const HPA_METRICS_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) struct ClusterRoom {
     client: Client,
@@ -71,7 +75,15 @@ pub(crate) struct ClusterRoom {
     last_observed: Instant,
     arm: Arm,
     scaling: Scaling,
+    /// The room's `spec.replicas`.
     replicas: u32,
+    /// The room's real HorizontalPodAutoscaler, if the arm scales on CPU.
+    hpa: Option<ClusterHpa>,
+    /// The latest decision of the operator's autoscaler, from the room's status.
+    operator_report: Option<Report>,
+    changes: ObservedChanges,
+    /// Time of the run at which an emulated restart of the operator ends, if one is in progress.
+    operator_resumes_at: Option<Duration>,
 }
 
 /// Builds the ChatRoom object for one experiment run, overriding the settings that the experiment depends on.
@@ -161,11 +173,46 @@ impl ClusterRoom {
             arm: arm.clone(),
             scaling,
             replicas: trial.initial_replicas(),
+            hpa: None,
+            operator_report: None,
+            changes: ObservedChanges::new(trial.initial_replicas()),
+            operator_resumes_at: None,
         })
     }
 
     fn rooms(&self) -> Api<ChatRoom> {
         Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
+    /// Applies a merge patch to the ChatRoom. `action` describes the patch in an error message.
+    async fn patch(&self, patch: Value, action: &str) -> Result<()> {
+        let patched = self.rooms().patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
+        let patched = patched.map(drop).map_err(simplify_kube_error);
+        patched.with_context(|| format!("cannot {action} the ChatRoom {}", self.name))
+    }
+
+    /// Sets or removes the room's `spec.autoscaling`.
+    async fn set_autoscaling(&self, autoscaling: Option<&Autoscaling>) -> Result<()> {
+        let action = if autoscaling.is_some() { "enable autoscaling for" } else { "disable autoscaling for" };
+        self.patch(json!({"spec": {"autoscaling": autoscaling}}), action).await
+    }
+
+    /// Records the changes of `spec.replicas` that chatctl did not make, once their reasons are known.
+    async fn record_observed_changes(
+        &mut self,
+        observation: &Observation,
+        now: Duration,
+        recorder: &mut Recorder,
+    ) {
+        self.changes.observe(observation, now);
+        let report = match &self.hpa {
+            Some(hpa) if self.changes.has_pending() => hpa.latest_report().await,
+            Some(_) => None,
+            None => self.operator_report.clone(),
+        };
+        for decision in self.changes.take_explained(report, now) {
+            recorder.record_decision(decision);
+        }
     }
 
     /// Fetches the ChatRoom and its pods. The ChatRoom is `None` if it was deleted.
@@ -248,20 +295,18 @@ impl Room for ClusterRoom {
     async fn start_autoscaler(&mut self, progress: impl AsyncFn(&str)) -> Result<()> {
         let Self { client, namespace, name, arm, .. } = &*self;
         if let Some(autoscaling) = &arm.room.autoscaling {
-            let patch = Patch::Merge(json!({"spec": {"autoscaling": autoscaling}}));
-            let patched = self.rooms().patch(name, &PatchParams::default(), &patch).await;
-            patched
-                .map_err(simplify_kube_error)
-                .with_context(|| format!("cannot enable autoscaling for the ChatRoom {name}"))?;
+            self.set_autoscaling(Some(autoscaling)).await?;
         }
         if let Scaler::Hpa(hpa) = &arm.scaler
             && matches!(hpa.target, Target::CpuPercent(_))
         {
             let room = self.rooms().get(name).await.map_err(simplify_kube_error);
             let room = room.with_context(|| format!("cannot read the ChatRoom {name}"))?;
-            create_autoscaler(client, namespace, &room, hpa.spec(arm.min_nodes, arm.max_nodes)).await?;
+            let hpa =
+                ClusterHpa::create(client, namespace, &room, hpa.spec(arm.min_nodes, arm.max_nodes)).await?;
             let message = format!("{}: waiting for the autoscaler's first measurement", arm.name);
-            wait_for_autoscaler(client, namespace, name, async || progress(&message).await).await?;
+            hpa.wait_until_active(async || progress(&message).await).await?;
+            self.hpa = Some(hpa);
         }
         Ok(())
     }
@@ -278,6 +323,7 @@ impl Room for ClusterRoom {
         status_message_unless_stalled(&room)?;
         self.replicas =
             room.spec.replicas.and_then(|replicas| replicas.try_into().ok()).unwrap_or(self.replicas);
+        self.operator_report = Report::from_room(&room);
         let has_terminated = |pod: &Pod| {
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
             matches!(phase, Some("Failed" | "Succeeded"))
@@ -307,15 +353,26 @@ impl Room for ClusterRoom {
         self.replicas
     }
 
-    async fn scale(&mut self, now: Duration) -> Result<()> {
-        let load =
-            |node: &Node| node.serves.then(|| Load { connections: node.connections, ..Load::default() });
+    async fn scale(&mut self, now: Duration, recorder: &mut Recorder) -> Result<()> {
+        if self.operator_resumes_at.take_if(|at| *at <= now).is_some() {
+            self.set_autoscaling(self.arm.room.autoscaling.as_ref()).await?;
+        }
+        let load = |node: &Node| {
+            let load = Load { connections: node.connections, is_closed: !node.serves, ..Load::default() };
+            (node.serves || node.connections > 0).then_some(load)
+        };
         let observation = Observation {
             replicas: self.replicas,
             nodes: self.nodes.iter().map(load).collect(),
             is_healthy: self.nodes.iter().all(|node| node.serves),
         };
-        let replicas = self.scaling.decide(&observation, now)?;
+        if let Scaling::None = self.scaling {
+            self.record_observed_changes(&observation, now, recorder).await;
+            return Ok(());
+        }
+        let decision = self.scaling.decide(&observation, now)?;
+        let replicas = decision.replicas;
+        controller::record(recorder, &observation, decision, now);
         if replicas == self.replicas {
             return Ok(());
         }
@@ -327,6 +384,12 @@ impl Room for ClusterRoom {
             .context("cannot scale the room")?;
         self.replicas = replicas;
         Ok(())
+    }
+
+    fn flush_decisions(&mut self, recorder: &mut Recorder) {
+        for decision in self.changes.take_all() {
+            recorder.record_decision(decision);
+        }
     }
 
     async fn software_versions(&self) -> Vec<String> {
@@ -362,6 +425,23 @@ impl Room for ClusterRoom {
         Ok(have_crashed)
     }
 
+    /// Removes `spec.autoscaling` for the operator's downtime. The operator then drops the room's in-memory
+    /// autoscaler, as in a restart. An experiment has no permission to delete the operator's pod, which also
+    /// serves other rooms.
+    async fn restart_operator(&mut self, now: Duration) -> Result<()> {
+        if self.arm.room.autoscaling.is_some() {
+            self.set_autoscaling(None).await?;
+            self.operator_resumes_at = Some(now + OPERATOR_DOWNTIME);
+        }
+        Ok(())
+    }
+
+    async fn start_rollout(&mut self) -> Result<()> {
+        let restarted_at = format!("{:.3}", Timestamp::now());
+        self.patch(json!({"metadata": {"annotations": {names::RESTART_ANNOTATION: restarted_at}}}), "restart")
+            .await
+    }
+
     async fn shut_down(self) -> Result<()> {
         delete_room(&self.client, &self.namespace, &self.name).await?;
         let deadline = Deadline::after(TERMINATION_TIMEOUT);
@@ -382,51 +462,6 @@ pub(crate) async fn delete_room(client: &Client, namespace: &str, name: &str) ->
         Err(error) => {
             Err(simplify_kube_error(error)).with_context(|| format!("cannot delete the ChatRoom {name}"))
         }
-    }
-}
-
-async fn create_autoscaler(client: &Client, namespace: &str, room: &ChatRoom, mut spec: Value) -> Result<()> {
-    let name = room.name_any();
-    spec["scaleTargetRef"] =
-        json!({"apiVersion": ChatRoom::api_version(&()), "kind": ChatRoom::kind(&()), "name": name});
-    let metadata = json!({"name": name, "ownerReferences": [room.owner_ref(&())]});
-    let autoscaler: HorizontalPodAutoscaler =
-        serde_json::from_value(json!({"metadata": metadata, "spec": spec}))?;
-    let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), namespace);
-    let created = api.create(&PostParams::default(), &autoscaler).await;
-    created
-        .map(drop)
-        .map_err(simplify_kube_error)
-        .with_context(|| format!("cannot create the HorizontalPodAutoscaler {name}"))
-}
-
-/// Waits until the HorizontalPodAutoscaler has CPU metrics and reports `ScalingActive`.
-async fn wait_for_autoscaler(
-    client: &Client,
-    namespace: &str,
-    name: &str,
-    progress: impl AsyncFn(),
-) -> Result<()> {
-    let autoscalers = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), namespace);
-    let start = Instant::now();
-    loop {
-        let autoscaler = autoscalers.get(name).await;
-        let autoscaler = autoscaler
-            .map_err(simplify_kube_error)
-            .with_context(|| format!("cannot read the HorizontalPodAutoscaler {name}"))?;
-        let conditions = autoscaler.status.and_then(|status| status.conditions).unwrap_or_default();
-        let active = conditions.into_iter().find(|condition| condition.type_ == "ScalingActive");
-        if active.as_ref().is_some_and(|active| active.status == "True") {
-            return Ok(());
-        }
-        if start.elapsed() > HPA_METRICS_TIMEOUT {
-            let message = active.and_then(|active| active.message).unwrap_or_default();
-            bail!(
-                "the HorizontalPodAutoscaler {name} has no CPU metrics for the chat nodes. Check that the cluster runs a metrics server. {message}"
-            );
-        }
-        progress().await;
-        sleep(POLL_INTERVAL).await;
     }
 }
 

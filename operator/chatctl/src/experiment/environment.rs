@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clients::endpoints::Endpoints;
-use elasticity::sample::Node;
+use elasticity::{recorder::Recorder, sample::Node};
 
 use super::{results::Results, scaling::Trial};
 
@@ -39,10 +39,13 @@ pub(crate) trait Room {
     /// Returns the desired number of chat nodes.
     fn replicas(&self) -> u32;
 
-    /// Makes and applies a scaling decision. `now` is the time since the start of the run.
+    /// Makes, applies and records a scaling decision. `now` is the time since the start of the run.
     ///
-    /// Does nothing if an in-cluster autoscaler controls the room.
-    async fn scale(&mut self, now: Duration) -> Result<()>;
+    /// If an in-cluster autoscaler controls the room, only records the decisions of that autoscaler.
+    async fn scale(&mut self, now: Duration, recorder: &mut Recorder) -> Result<()>;
+
+    /// Records the scaling decisions for which [`Self::scale`] is still awaiting a reason.
+    fn flush_decisions(&mut self, recorder: &mut Recorder);
 
     /// Returns the names and versions of the software that runs the room.
     async fn software_versions(&self) -> Vec<String>;
@@ -51,6 +54,13 @@ pub(crate) trait Room {
     ///
     /// Returns `false` if any node could not be crashed and was shut down gracefully instead.
     async fn kill(&mut self, nodes: u32) -> Result<bool>;
+
+    /// Emulates a restart of the operator, which only affects the built-in autoscaler. `now` is the time since
+    /// the start of the run.
+    async fn restart_operator(&mut self, now: Duration) -> Result<()>;
+
+    /// Starts to replace all chat nodes gracefully. Does not wait for the rollout.
+    async fn start_rollout(&mut self) -> Result<()>;
 
     /// Shuts down the room and waits until its nodes have terminated.
     async fn shut_down(self) -> Result<()>;

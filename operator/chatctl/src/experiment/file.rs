@@ -97,10 +97,16 @@ fn parse_faults(spec: &ChatExperimentSpec, load_duration: Duration) -> Result<Ve
         let path = format!("spec.faults[{index}]");
         let at = parse_duration(&fault.at.0, &format!("{path}.at"))?;
         ensure!(at < load_duration, "{path}.at: the load has ended by then. Choose an earlier time");
-        let parsed = match (fault.reconnect_percent, fault.kill_nodes) {
-            (Some(percent @ 1..=100), None) => Fault::ReconnectPercent(percent),
-            (None, Some(nodes @ 1..)) => Fault::KillNodes(nodes),
-            _ => bail!("{path}: set exactly one of reconnectPercent (1 to 100) and killNodes (at least 1)"),
+        let parsed = match (fault.reconnect_percent, fault.kill_nodes, fault.restart_operator, fault.rollout)
+        {
+            (Some(percent @ 1..=100), None, false, false) => Fault::ReconnectPercent(percent),
+            (None, Some(nodes @ 1..), false, false) => Fault::KillNodes(nodes),
+            (None, None, true, false) => Fault::RestartOperator,
+            (None, None, false, true) => Fault::Rollout,
+            _ => bail!(
+                "{path}: set exactly one of reconnectPercent (1 to 100), killNodes (at least 1), restartOperator: true \
+                 and rollout: true"
+            ),
         };
         faults.push((at, parsed));
     }
@@ -125,7 +131,7 @@ impl Experiment {
             |(at, arm)| Arm::from_spec(&spec, arm).with_context(|| format!("spec.arms[{at}] {:?}", arm.name));
         let arms = spec.arms.iter().enumerate().map(arm).collect::<Result<_>>()?;
         let faults = parse_faults(&spec, load.curve.duration())?;
-        thresholds::validate(&spec)?;
+        thresholds::validate(&spec, load.curve.duration())?;
         Ok(Self { name, load, faults, arms, spec, metadata: Value::Null, directory: ".".into() })
     }
 

@@ -16,6 +16,8 @@ mod recorded;
 ///
 /// It bounds the memory use of a simulation, which stores the client count of every second.
 const MAX_LOAD_DAYS: u64 = 400;
+/// First line of an inlined recording whose original has no dates.
+const ASSUMED_DATES_COMMENT: &str = "# The dates are assumed.\n";
 
 /// Maps elapsed experiment time to calendar time, for scheduled autoscaling.
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +35,11 @@ impl CalendarClock {
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
     pub(crate) clock: CalendarClock,
+    /// Whether the dates of `clock` are from a recording. Otherwise, they are assumed.
+    pub(crate) has_dates: bool,
     pub(crate) channel_size: u32,
     /// Number of messages sent to each channel per second.
-    pub(crate) messages_per_second: u32,
+    pub(crate) messages_per_second: f64,
     pub(crate) curve: Curve,
     /// Mean duration of a client session, if clients connect and disconnect at random.
     ///
@@ -59,18 +63,15 @@ pub(super) fn inline_file(spec: &mut api::Load, directory: &Path) -> Result<Vec<
     let read = || parse_recording(&recorded::decode(&file::read_bytes(&path)?)?, spec);
     let recording = read().with_context(|| format!("spec.load.file {name}"))?;
     let start_time = recording.start_time;
-    let mut csv = format!("time,clients\n{start_time},{}\n", recording.initial_clients);
+    let comment = if recording.has_dates { "" } else { ASSUMED_DATES_COMMENT };
+    let mut csv = format!("{comment}time,clients\n{start_time},{}\n", recording.initial_clients);
     let mut time = start_time;
     for (duration, clients) in recording.stages {
         time = time.checked_add(duration)?;
         writeln!(csv, "{time},{clients}")?;
     }
     let scale = spec.scale.take().map(|scale| format!(", multiplied by {scale}")).unwrap_or_default();
-    let dates = if start_time == DEFAULT_START_TIMESTAMP {
-        String::new()
-    } else {
-        format!(" from {start_time} to {time}")
-    };
+    let dates = if recording.has_dates { format!(" from {start_time} to {time}") } else { String::new() };
     let mut notes = recording.notes;
     notes.insert(0, format!("The load is the recording {name}{dates}{scale}."));
     spec.csv = Some(csv);
@@ -111,6 +112,7 @@ fn parse_stages(spec: &api::Load) -> Result<Recording> {
     let stages = spec.stages.iter().enumerate().map(stage).collect::<Result<_>>()?;
     Ok(Recording {
         start_time: DEFAULT_START_TIMESTAMP,
+        has_dates: false,
         initial_clients: scaled(spec.start),
         stages,
         notes: Vec::new(),
@@ -121,12 +123,13 @@ impl Load {
     pub(crate) fn from_spec(spec: &api::Load) -> Result<Self> {
         let api::Load { channel_size, messages_per_second, speed, .. } = *spec;
         ensure!((2..=100).contains(&channel_size), "spec.load.channelSize must be between 2 and 100");
+        let (min_rate, max_rate) = api::Load::MESSAGE_RATE_RANGE.into_inner();
         ensure!(
-            (1..=3).contains(&messages_per_second),
-            "spec.load.messagesPerSecond must be between 1 and 3"
+            api::Load::MESSAGE_RATE_RANGE.contains(&messages_per_second),
+            "spec.load.messagesPerSecond must be between {min_rate} and {max_rate}"
         );
         ensure!(speed > 0, "spec.load.speed must be at least 1");
-        let Recording { start_time, initial_clients, mut stages, notes } = match &spec.csv {
+        let Recording { start_time, has_dates, initial_clients, mut stages, notes } = match &spec.csv {
             None => parse_stages(spec)?,
             Some(csv) => {
                 ensure!(
@@ -156,6 +159,8 @@ impl Load {
         );
         Ok(Self {
             clock: CalendarClock { start: start_time, speed },
+            has_dates: has_dates
+                && !spec.csv.as_ref().is_some_and(|csv| csv.starts_with(ASSUMED_DATES_COMMENT)),
             channel_size,
             messages_per_second,
             curve,
@@ -219,6 +224,8 @@ mod tests {
             (json!({"csv": "0,0\n9,0"}), "always 0"),
             (json!({"stages": stages, "from": "1h"}), "need file or csv"),
             (json!({"stages": stages, "scale": 0}), "above 0"),
+            (json!({"stages": stages, "messagesPerSecond": 0}), "between 0.001 and 3"),
+            (json!({"stages": stages, "messagesPerSecond": 3.5}), "between 0.001 and 3"),
             (json!({"stages": stages, "visits": {"stay": "0s"}}), "at least 1s"),
             (json!({"stages": [{"duration": "500d", "target": 1}]}), "500 days"),
         ] {

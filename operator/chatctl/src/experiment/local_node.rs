@@ -12,6 +12,7 @@ use contract::{
     config::NodeConfig,
     status::{Membership, NodeState, NodeStatus},
 };
+use elasticity::rollout::{self, NodeProgress};
 use harness::{
     node::{Node, NodeSpec},
     process::Signal,
@@ -31,6 +32,8 @@ pub(super) struct LocalNode {
     /// Earliest time at which the node may receive clients.
     ready_at: Instant,
     pub(super) phase: Phase,
+    /// Whether the current rollout still has to stop this node.
+    pub(super) is_outdated: bool,
     /// Latest status reported by the node, or `None` before its first response.
     pub(super) status: Option<NodeStatus>,
 }
@@ -42,20 +45,40 @@ pub(super) enum Phase {
     HandingOver,
     /// The node is draining its clients and will then exit.
     Terminating,
+    /// The node is draining its clients for a rollout, and will then start again with the same data.
+    Restarting,
 }
 
 impl LocalNode {
     pub(super) fn new(spec: NodeSpec, start_time: Duration) -> Self {
         let ready_at = Instant::now() + start_time.saturating_sub(HALF_POLL_INTERVAL);
-        Self { spec, instance: None, ready_at, phase: Phase::Active, status: None }
+        Self { spec, instance: None, ready_at, phase: Phase::Active, is_outdated: false, status: None }
     }
 
     pub(super) fn has_process(&self) -> bool {
         self.instance.is_some()
     }
 
+    /// Returns whether the node counts toward the size of its room.
+    pub(super) fn is_replica(&self) -> bool {
+        matches!(self.phase, Phase::Active | Phase::Restarting)
+    }
+
+    fn is_stopping(&self) -> bool {
+        matches!(self.phase, Phase::Terminating | Phase::Restarting)
+    }
+
+    pub(super) fn rollout_progress(&self) -> NodeProgress {
+        let phase = match self.phase {
+            Phase::Active if self.is_serving() => rollout::Phase::Serving,
+            Phase::Active => rollout::Phase::Starting,
+            Phase::HandingOver | Phase::Terminating | Phase::Restarting => rollout::Phase::Stopping,
+        };
+        NodeProgress { is_outdated: self.is_outdated, phase }
+    }
+
     pub(super) fn is_serving(&self) -> bool {
-        self.phase != Phase::Terminating
+        !self.is_stopping()
             && self.status.as_ref().is_some_and(|status| status.state == NodeState::Serving)
             && self.ready_at <= Instant::now()
     }
@@ -85,10 +108,7 @@ impl LocalNode {
         base_config: &NodeConfig,
         cpu_limit: Option<u32>,
     ) -> Result<()> {
-        if self.has_process()
-            || self.phase == Phase::Terminating
-            || Instant::now() + SPAWN_LEAD_TIME < self.ready_at
-        {
+        if self.has_process() || self.is_stopping() || Instant::now() + SPAWN_LEAD_TIME < self.ready_at {
             return Ok(());
         }
         let running =
@@ -102,6 +122,17 @@ impl LocalNode {
 
     pub(super) fn terminate(&mut self) -> Result<()> {
         self.phase = Phase::Terminating;
+        self.stop_process()
+    }
+
+    /// Stops the node gracefully. Its room starts the node again once [`Self::has_exited`].
+    pub(super) fn restart(&mut self) -> Result<()> {
+        self.phase = Phase::Restarting;
+        self.stop_process()
+    }
+
+    fn stop_process(&mut self) -> Result<()> {
+        self.is_outdated = false;
         // Kill a process that has not responded yet: it has no clients, and may not have installed its signal
         // handler.
         self.instance.take_if(|_| self.status.is_none());
@@ -111,7 +142,7 @@ impl LocalNode {
     /// Returns whether the node has terminated. Fails if its process exited unexpectedly or with an error
     /// status.
     pub(super) fn has_exited(&mut self) -> Result<bool> {
-        let Some(running) = &mut self.instance else { return Ok(self.phase == Phase::Terminating) };
+        let Some(running) = &mut self.instance else { return Ok(self.is_stopping()) };
         let Some(status) = running.process.exit_status() else { return Ok(false) };
         if self.phase == Phase::Active || !status.success() {
             let log = running.log_output();

@@ -16,7 +16,12 @@ use contract::{
     duration::Span,
     status::MoveClientsRequest,
 };
-use elasticity::sample::Node;
+use elasticity::{
+    controller::{self, Controller},
+    recorder::Recorder,
+    rollout::Strategy,
+    sample::Node,
+};
 use futures::future::join_all;
 use harness::{
     Deadline,
@@ -45,6 +50,8 @@ pub(crate) struct LocalRoom {
     /// Base configuration shared by all chat nodes of the room.
     config: NodeConfig,
     scaling: Scaling,
+    /// The desired replica count. During a rollout, the room can have more nodes than this.
+    replicas: u32,
     startup_times: Box<dyn Iterator<Item = Duration> + Send + Sync>,
     last_rebalance: Option<Instant>,
     /// Time at which a node most recently started serving.
@@ -88,6 +95,7 @@ impl LocalRoom {
             arm: arm.clone(),
             config,
             scaling,
+            replicas,
             startup_times: match arm.start_time {
                 Some(start_time) => Box::new(start_time.samples(trial.seed())),
                 None => Box::new(iter::empty()),
@@ -113,9 +121,9 @@ impl LocalRoom {
         Ok(room)
     }
 
-    /// Returns whether all nodes are serving and none is leaving.
+    /// Returns whether all nodes are serving, and none is leaving or outdated.
     fn is_settled(&self) -> bool {
-        self.nodes.iter().all(|node| node.is_serving() && node.phase == Phase::Active)
+        self.nodes.iter().all(|node| node.is_serving() && node.phase == Phase::Active && !node.is_outdated)
     }
 
     /// Returns whether every Raft group has enough voters to tolerate the configured number of node failures.
@@ -125,10 +133,39 @@ impl LocalRoom {
         clusters.flat_map(|cluster| &cluster.groups).all(|group| group.voters.len() >= required)
     }
 
+    fn strategy(&self) -> Strategy {
+        Strategy::for_room(self.arm.is_stateful())
+    }
+
+    fn has_outdated_nodes(&self) -> bool {
+        self.nodes.iter().any(|node| node.is_replica() && node.is_outdated)
+    }
+
+    /// Returns the number of nodes that are not leaving the room.
+    fn size(&self) -> u32 {
+        self.nodes.iter().map(|node| u32::from(node.is_replica())).sum()
+    }
+
+    /// Returns the number of nodes that the room should have: its replicas, plus the surge of a rollout.
+    fn target_size(&self) -> u32 {
+        self.replicas + if self.has_outdated_nodes() { self.strategy().surge() } else { 0 }
+    }
+
     fn add_node(&mut self) {
         self.created_node_count += 1;
         let start_time = self.startup_times.next().unwrap_or_default();
-        self.nodes.push(LocalNode::new(node_spec(&self.directory, self.created_node_count), start_time));
+        let mut node = LocalNode::new(node_spec(&self.directory, self.created_node_count), start_time);
+        node.is_outdated = self.strategy().adds_outdated_nodes() && self.has_outdated_nodes();
+        self.nodes.push(node);
+    }
+
+    /// Replaces the node at `index` with a starting node that has the same name and data. Kills the process of
+    /// the replaced node if it is still running.
+    fn recreate_node(&mut self, index: usize) {
+        let start_time = self.startup_times.next().unwrap_or_default();
+        let mut node = LocalNode::new(self.nodes[index].spec.clone(), start_time);
+        node.is_outdated = self.nodes[index].is_outdated;
+        self.nodes[index] = node;
     }
 
     fn start_processes(&mut self) -> Result<()> {
@@ -137,15 +174,15 @@ impl LocalRoom {
             .try_for_each(|node| node.start_if_due(&self.node_binary, &self.config, self.arm.cpu_limit))
     }
 
-    /// Adds or removes chat nodes until the room has `replicas` of them.
+    /// Adds or removes chat nodes until the room has its target size.
     ///
     /// A stateful room removes its newest nodes first. A stateless room removes nodes that are not serving
     /// first, then the nodes with the fewest clients.
-    fn resize(&mut self, replicas: u32) -> Result<()> {
-        while self.replicas() < replicas {
+    fn resize(&mut self) -> Result<()> {
+        while self.size() < self.target_size() {
             self.add_node();
         }
-        while self.replicas() > replicas {
+        while self.size() > self.target_size() {
             let mut active = self.nodes.iter_mut().filter(|node| node.phase == Phase::Active).rev();
             let node = match self.arm.is_stateful() {
                 true => active.next(),
@@ -162,6 +199,20 @@ impl LocalRoom {
         Ok(())
     }
 
+    /// Stops the outdated nodes that a rollout can replace now, and adds the replacements of stateless nodes.
+    fn continue_rollout(&mut self) -> Result<()> {
+        loop {
+            let progress: Vec<_> = self.nodes.iter().map(LocalNode::rollout_progress).collect();
+            let Some(index) = self.strategy().next_to_stop(&progress, self.replicas) else { return Ok(()) };
+            match self.strategy() {
+                Strategy::Surge => self.nodes[index].terminate()?,
+                Strategy::InPlace if self.has_enough_voters() => self.nodes[index].restart()?,
+                Strategy::InPlace => return Ok(()),
+            }
+            self.resize()?;
+        }
+    }
+
     /// Asks the Raft cluster to remove one node that is being scaled down, and terminates the node once it is
     /// no longer a member.
     async fn remove_leaving_member(&mut self) -> Result<()> {
@@ -176,9 +227,15 @@ impl LocalRoom {
         Ok(())
     }
 
-    fn remove_exited_nodes(&mut self) -> Result<()> {
+    /// Removes the nodes that have terminated, and recreates the nodes that a rollout has stopped in place.
+    fn handle_exited_nodes(&mut self) -> Result<()> {
         for index in (0..self.nodes.len()).rev() {
-            if self.nodes[index].has_exited()? {
+            if !self.nodes[index].has_exited()? {
+                continue;
+            }
+            if self.nodes[index].phase == Phase::Restarting {
+                self.recreate_node(index);
+            } else {
                 self.nodes.remove(index);
             }
         }
@@ -252,7 +309,7 @@ impl Room for LocalRoom {
     }
 
     async fn observe(&mut self) -> Result<()> {
-        self.remove_exited_nodes()?;
+        self.handle_exited_nodes()?;
         let refresh_status = async |node: &mut LocalNode| {
             // If a node does not respond in time, keep its last known status.
             node.status = admin_request(node.spec.admin, Admin::status).await.ok().or(node.status.take());
@@ -272,14 +329,17 @@ impl Room for LocalRoom {
     }
 
     fn replicas(&self) -> u32 {
-        self.nodes.iter().map(|node| u32::from(node.phase == Phase::Active)).sum()
+        self.replicas
     }
 
-    async fn scale(&mut self, now: Duration) -> Result<()> {
+    async fn scale(&mut self, now: Duration, recorder: &mut Recorder) -> Result<()> {
         let nodes = self.nodes.iter().map(LocalNode::load).collect();
         let observation = Observation { replicas: self.replicas(), nodes, is_healthy: self.is_settled() };
-        let replicas = self.scaling.decide(&observation, now)?;
-        self.resize(replicas)?;
+        let decision = self.scaling.decide(&observation, now)?;
+        self.replicas = decision.replicas;
+        controller::record(recorder, &observation, decision, now);
+        self.resize()?;
+        self.continue_rollout()?;
         self.start_processes()?;
         self.remove_leaving_member().await?;
         self.publish_endpoints();
@@ -290,6 +350,9 @@ impl Room for LocalRoom {
         }
         Ok(())
     }
+
+    /// Does nothing, because [`Self::scale`] records each decision at once.
+    fn flush_decisions(&mut self, _: &mut Recorder) {}
 
     async fn software_versions(&self) -> Vec<String> {
         vec![run_conditions::fetch_node_version(self.nodes.first().map(|node| node.spec.admin)).await]
@@ -302,17 +365,33 @@ impl Room for LocalRoom {
             else {
                 break;
             };
-            // Dropping the node kills its process.
-            let spec = self.nodes.remove(index).spec.clone();
             if self.arm.is_stateful() {
-                self.nodes.insert(index, LocalNode::new(spec, self.startup_times.next().unwrap_or_default()));
+                self.recreate_node(index);
             } else {
-                self.add_node();
+                // Dropping the node kills its process.
+                self.nodes.remove(index);
             }
         }
+        self.resize()?;
         self.start_processes()?;
         self.publish_endpoints();
         Ok(true)
+    }
+
+    async fn restart_operator(&mut self, now: Duration) -> Result<()> {
+        self.scaling.restart_operator(now);
+        Ok(())
+    }
+
+    async fn start_rollout(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            node.is_outdated = node.phase == Phase::Active;
+        }
+        self.resize()?;
+        self.continue_rollout()?;
+        self.start_processes()?;
+        self.publish_endpoints();
+        Ok(())
     }
 
     async fn shut_down(self) -> Result<()> {

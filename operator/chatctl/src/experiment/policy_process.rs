@@ -1,7 +1,8 @@
 //! Runs a user-defined scaling policy as a child process. The process reads one JSON observation per line,
-//! and replies to each with the desired number of nodes.
+//! and replies to each with the desired number of nodes and an optional reason.
 
 use std::{
+    cmp::Ordering,
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
     os::{fd::AsFd, unix::process::CommandExt},
     process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio},
@@ -10,7 +11,8 @@ use std::{
 };
 
 use anstream::eprint;
-use autoscaler::Observation;
+use autoscaler::{Decision, Observation};
+use elasticity::controller::explained_decision;
 use operator::api;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -48,6 +50,13 @@ pub(crate) struct PolicyProcess {
     min_replicas: u32,
     max_replicas: u32,
     reply_timeout: Duration,
+}
+
+/// A valid reply of the policy process.
+struct Reply {
+    replicas: u32,
+    /// The `reason` field of the reply, or `Null` if it has none.
+    reason: Value,
 }
 
 enum ExchangeError {
@@ -111,7 +120,11 @@ impl PolicyProcess {
         Ok(process)
     }
 
-    pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
+    pub(crate) fn decide(
+        &mut self,
+        observation: &Observation,
+        now: Duration,
+    ) -> Result<Decision, PolicyFailed> {
         let (serving, connections) = observation.count_nodes_and_connections();
         let line = format!(
             "{},\"seconds\":{},\"replicas\":{},\"serving\":{serving},\"connections\":{connections},\"refusing\":{},\"nodes\":{:?}}}\n",
@@ -129,9 +142,12 @@ impl PolicyProcess {
             _ => self.read_reply(deadline),
         };
         let cause = match reply
-            .and_then(|reply| parse_replicas(&reply).ok_or(ExchangeError::InvalidReply(reply)))
+            .and_then(|reply| parse_reply(&reply).ok_or(ExchangeError::InvalidReply(reply)))
         {
-            Ok(replicas) => return Ok(replicas.clamp(self.min_replicas, self.max_replicas)),
+            Ok(reply) => {
+                let replicas = reply.replicas.clamp(self.min_replicas, self.max_replicas);
+                return Ok(explained_decision(observation, replicas, || reply.explain(replicas)));
+            }
             Err(ExchangeError::Timeout) => format!(
                 "did not reply within {} s: it must read each input line, reply with one line, and flush stdout",
                 timeout.as_secs()
@@ -244,11 +260,31 @@ fn forward_stderr(stderr: ChildStderr) -> String {
     last
 }
 
-/// Parses a reply of the form `3`, `3.0` or `{"replicas": 3}` into a node count.
-fn parse_replicas(reply: &str) -> Option<u32> {
-    let reply: Value = serde_json::from_str(reply).ok()?;
+/// Parses a reply of the form `3`, `3.0`, `{"replicas": 3}` or `{"replicas": 3, "reason": "..."}`.
+fn parse_reply(line: &str) -> Option<Reply> {
+    let mut reply: Value = serde_json::from_str(line).ok()?;
     let number = reply.get("replicas").unwrap_or(&reply).as_f64()?;
-    (number >= 0.0 && number.fract() == 0.0).then_some(number as u32)
+    let reason = reply.get_mut("reason").map(Value::take).unwrap_or_default();
+    (number >= 0.0 && number.fract() == 0.0).then_some(Reply { replicas: number as u32, reason })
+}
+
+impl Reply {
+    /// Returns the reason for scaling to `replicas`, which is the requested number clamped to the arm's bounds.
+    fn explain(&self, replicas: u32) -> String {
+        let one_line =
+            |text: &str| truncate_for_message(&text.split_whitespace().collect::<Vec<_>>().join(" "));
+        let own_reason = match &self.reason {
+            Value::Null => String::new(),
+            Value::String(text) => format!(": {}", one_line(text)),
+            other => format!(": {}", one_line(&other.to_string())),
+        };
+        let bound = match self.replicas.cmp(&replicas) {
+            Ordering::Equal => String::new(),
+            Ordering::Less => format!("; the minimum is {replicas}"),
+            Ordering::Greater => format!("; the maximum is {replicas}"),
+        };
+        format!("the policy program returned {}{own_reason}{bound}", self.replicas)
+    }
 }
 
 fn truncate_for_message(text: &str) -> String {

@@ -51,6 +51,8 @@ pub(crate) struct Population {
     channels: Vec<Channel>,
     /// Background tasks that disconnect the clients of removed channels and verify their messages.
     closing_channels: Vec<JoinHandle<ChannelOutcome>>,
+    /// Number of reconnects in the removed channels, up to their removal.
+    removed_channel_reconnects: usize,
     /// Number of client batches started so far, used to make nicks and channel names unique.
     batch_count: u32,
     /// Total CPU time of this process at the previous measurement.
@@ -119,6 +121,10 @@ fn count_reconnects(record: &ClientRecord) -> usize {
 }
 
 impl Channel {
+    fn reconnects(&self) -> usize {
+        self.departed_reconnects + self.clients.closed_connection_counts().iter().sum::<usize>()
+    }
+
     fn remove_random_reader(&mut self, rng: &mut Xoshiro256PlusPlus) {
         let leaving = self.clients.take_client(rng.random_range(1..self.size) as usize);
         self.size -= 1;
@@ -224,7 +230,7 @@ impl ClientMetrics {
 
 impl Population {
     pub(crate) fn new(endpoints: Endpoints, load: &Load, seed: u64) -> Self {
-        let send_interval = Some(Duration::from_secs(1) / load.messages_per_second);
+        let send_interval = Some(Duration::from_secs(1).div_f64(load.messages_per_second));
         let writer = ClientBehavior { send_interval, resumes: true };
         Self {
             endpoints,
@@ -232,6 +238,7 @@ impl Population {
             writer,
             channels: Vec::new(),
             closing_channels: Vec::new(),
+            removed_channel_reconnects: 0,
             batch_count: 0,
             last_cpu_time: cpu_time(),
             rng: RandomStream::Departures.generator(seed),
@@ -279,6 +286,7 @@ impl Population {
             self.channels[..full].shuffle(&mut self.rng);
         }
         let leaving = self.channels.split_off(channels.min(self.channels.len()));
+        self.removed_channel_reconnects += leaving.iter().map(Channel::reconnects).sum::<usize>();
         let endpoints = &self.endpoints;
         self.closing_channels
             .extend(leaving.into_iter().map(|channel| tokio::spawn(channel.close(endpoints.clone()))));
@@ -322,6 +330,11 @@ impl Population {
             channel.clients.reconnect_first((due - done) as usize);
             done = due;
         }
+    }
+
+    /// Returns how many times clients were disconnected since the start, including by injected faults.
+    pub(crate) fn reconnects(&self) -> usize {
+        self.removed_channel_reconnects + self.channels.iter().map(Channel::reconnects).sum::<usize>()
     }
 
     pub(crate) fn collect_metrics(&mut self, since: Instant) -> ClientMetrics {
@@ -405,6 +418,14 @@ mod tests {
                 population.channels.iter().map(|channel| channel.clients.records().len()).sum();
             assert_eq!((population.len(), started), (clients, clients as usize));
         }
+    }
+
+    #[test]
+    fn writers_follow_a_fractional_message_rate() {
+        let load = "{messagesPerSecond: 0.2, stages: [{duration: 1s, target: 1}]}";
+        let load = experiment(10, load, "[{name: a, room: {replicas: 1}}]").load;
+        let population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
+        assert_eq!(population.writer.send_interval, Some(Duration::from_secs(5)));
     }
 
     #[tokio::test]

@@ -57,6 +57,8 @@ pub(crate) async fn run(
             match fault {
                 Fault::ReconnectPercent(percent) => population.reconnect(*percent),
                 Fault::KillNodes(nodes) => had_graceful_kills |= !room.kill(*nodes).await?,
+                Fault::RestartOperator => room.restart_operator(start.elapsed()).await?,
+                Fault::Rollout => room.start_rollout().await?,
             }
         }
         ticks.tick().await;
@@ -70,8 +72,10 @@ pub(crate) async fn run(
                 .await;
         }
         recorder.record(totals, &nodes, room.replicas());
-        room.scale(start.elapsed()).await?;
+        recorder.record_reconnects(population.reconnects() as u64);
+        room.scale(start.elapsed(), &mut recorder).await?;
     }
+    room.flush_decisions(&mut recorder);
     let conditions = Some(host_monitor.finish(had_graceful_kills));
     let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
     room.shut_down().await?;

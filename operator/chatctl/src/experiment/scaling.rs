@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use autoscaler::{Autoscaler, Load, Observation, Policy};
+use autoscaler::{Autoscaler, Decision, Load, Observation, Policy};
 use elasticity::{
+    controller::{Controller, OPERATOR_DOWNTIME, explained_decision},
     demand::Demand,
     hindsight::Hindsight,
-    hpa::{Hpa, Pods},
+    hpa::{Hpa, Metric, Pods},
     metrics::MetricsConfig,
     start_time::StartTime,
 };
@@ -38,16 +39,22 @@ pub(crate) struct Trial<'a> {
 pub(crate) enum Scaling {
     /// No scaling by chatctl: the room has a fixed size, or an in-cluster autoscaler controls it.
     None,
-    BuiltIn {
-        autoscaler: Box<Autoscaler>,
-        policy: Policy,
-        min: u32,
-        schedule: Schedule,
-        clock: CalendarClock,
-    },
+    BuiltIn(Box<BuiltInScaling>),
     Hpa(Hpa),
     Program(PolicyProcess),
     Hindsight(Hindsight),
+}
+
+/// The operator's autoscaler, run by chatctl.
+pub(crate) struct BuiltInScaling {
+    autoscaler: Autoscaler,
+    policy: Policy,
+    /// Minimum number of chat nodes outside of the schedule.
+    min: u32,
+    schedule: Schedule,
+    clock: CalendarClock,
+    /// Time at which the operator has finished restarting. No decisions are made before then.
+    resumes_at: Duration,
 }
 
 impl Trial<'_> {
@@ -60,16 +67,20 @@ impl Trial<'_> {
         Hindsight::new(self.demand, self.arm.capacity, lead, required_nodes(&self.arm.room))
     }
 
-    pub(crate) fn metrics_config(&self) -> MetricsConfig {
-        let slo = self.experiment.spec.slo.as_ref();
+    /// Returns the autoscaler whose cost is the baseline for the metric "cost / ideal".
+    pub(crate) fn ideal_autoscaler(&self) -> Hindsight {
         let hindsight_lead =
             |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
-        let lead = self.experiment.arms.iter().find_map(hindsight_lead).flatten();
+        self.hindsight(self.experiment.arms.iter().find_map(hindsight_lead).flatten())
+    }
+
+    pub(crate) fn metrics_config(&self) -> MetricsConfig {
+        let slo = self.experiment.spec.slo.as_ref();
         MetricsConfig {
             capacity: self.arm.capacity,
             has_slo: slo.is_some(),
             acknowledged_within_ms: slo.and_then(|slo| slo.acknowledged_within_milliseconds),
-            ideal_mean_nodes: Some(self.hindsight(lead).mean_replicas()),
+            ideal_mean_nodes: Some(self.ideal_autoscaler().mean_replicas()),
         }
     }
 
@@ -84,7 +95,7 @@ impl Trial<'_> {
         let chosen = match &arm.scaler {
             Scaler::BuiltIn { is_dry_run: true, .. } => return arm.min_nodes,
             Scaler::BuiltIn { policy, schedule, .. } => {
-                let deliveries = clients.saturating_mul(experiment.load.messages_per_second);
+                let deliveries = (f64::from(clients) * experiment.load.messages_per_second).round() as u32;
                 let for_load =
                     policy.initial_replicas(Load { connections: clients, deliveries, ..Load::default() });
                 for_load.max(schedule.min_replicas_at(experiment.load.clock.at(Duration::ZERO)))
@@ -113,7 +124,7 @@ impl Trial<'_> {
                 Some(Load { connections: share.min(self.arm.capacity), ..Load::default() })
             };
             let room = Observation { replicas, nodes: (0..replicas).map(load).collect(), is_healthy: true };
-            replicas = replicas.max(program.decide(&room, Duration::ZERO)?);
+            replicas = replicas.max(program.decide(&room, Duration::ZERO)?.replicas);
         }
         Ok((scaling, replicas))
     }
@@ -122,13 +133,14 @@ impl Trial<'_> {
         let Self { experiment, arm, .. } = self;
         Ok(match &arm.scaler {
             Scaler::Fixed | Scaler::BuiltIn { is_dry_run: true, .. } => Scaling::None,
-            Scaler::BuiltIn { policy, schedule, .. } => Scaling::BuiltIn {
-                autoscaler: Box::default(),
+            Scaler::BuiltIn { policy, schedule, .. } => Scaling::BuiltIn(Box::new(BuiltInScaling {
+                autoscaler: Autoscaler::default(),
                 policy: policy.clone(),
                 min: policy.min,
                 schedule: schedule.clone(),
                 clock: experiment.load.clock,
-            },
+                resumes_at: Duration::ZERO,
+            })),
             Scaler::Hpa(hpa) => hpa
                 .emulator_settings(arm.min_nodes, arm.max_nodes)
                 .map(Hpa::new)
@@ -139,20 +151,61 @@ impl Trial<'_> {
     }
 }
 
-impl Scaling {
-    pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
+impl Controller for Scaling {
+    type Error = PolicyFailed;
+
+    fn decide(&mut self, observation: &Observation, now: Duration) -> Result<Decision, PolicyFailed> {
         Ok(match self {
-            Self::None => observation.replicas,
-            Self::BuiltIn { autoscaler, policy, min, schedule, clock } => {
-                policy.min = schedule.min_replicas_at(clock.at(now)).clamp(*min, policy.max);
-                autoscaler.decide(policy, observation, now).replicas
-            }
+            Self::None => keep_replicas(observation),
+            Self::BuiltIn(built_in) => built_in.decide(observation, now),
             Self::Hpa(hpa) => {
-                let (ready, connections) = observation.count_nodes_and_connections();
-                hpa.decide(Pods { replicas: observation.replicas, ready, connections }, now)
+                let replicas = hpa.decide(hpa_input(observation, hpa.metric()), now);
+                explained_decision(observation, replicas, || hpa.explain_change())
             }
             Self::Program(program) => program.decide(observation, now)?,
-            Self::Hindsight(plan) => plan.replicas(now),
+            Self::Hindsight(plan) => {
+                explained_decision(observation, plan.replicas(now), || plan.explain(now))
+            }
         })
     }
+
+    fn restart_operator(&mut self, now: Duration) {
+        if let Self::BuiltIn(built_in) = self {
+            built_in.restart(now);
+        }
+    }
+}
+
+impl BuiltInScaling {
+    fn decide(&mut self, observation: &Observation, now: Duration) -> Decision {
+        if now < self.resumes_at {
+            return keep_replicas(observation);
+        }
+        let Self { autoscaler, policy, min, schedule, clock, .. } = self;
+        policy.min = schedule.min_replicas_at(clock.at(now)).clamp(*min, policy.max);
+        autoscaler.decide(policy, observation, now)
+    }
+
+    /// Discards the state that the operator holds in memory, and pauses decisions while the operator is down.
+    fn restart(&mut self, now: Duration) {
+        self.autoscaler = Autoscaler::default();
+        self.resumes_at = now + OPERATOR_DOWNTIME;
+    }
+}
+
+fn keep_replicas(observation: &Observation) -> Decision {
+    explained_decision(observation, observation.replicas, String::new)
+}
+
+/// Returns what an HPA sees of a room. A per-pod metric omits draining nodes, but the room's total includes
+/// their connections.
+fn hpa_input(observation: &Observation, metric: Metric) -> Pods {
+    let mut pods = Pods { replicas: observation.replicas, ready: 0, connections: 0 };
+    for load in observation.nodes.iter().flatten() {
+        pods.ready += u32::from(!load.is_closed);
+        if !load.is_closed || metric == Metric::External {
+            pods.connections += u64::from(load.connections);
+        }
+    }
+    pods
 }

@@ -1,18 +1,18 @@
 //! Warnings about experiment settings that are valid but probably unintended.
 
+use elasticity::simulation::Fault;
+
 use super::{
     arm::{Arm, Scaler},
     file::Experiment,
+    sweep,
 };
 
 /// Returns a warning for each kind of questionable setting in the experiment.
 pub(super) fn settings_warnings(experiment: &Experiment) -> Vec<String> {
-    let warnings = [
-        speed_warning(experiment),
-        scale_up_warning(&experiment.arms),
-        ignored_field_warning(&experiment.arms),
-    ];
-    warnings.into_iter().flatten().collect()
+    let warnings =
+        [speed_warning(experiment), scale_up_warning(&experiment.arms), operator_restart_warning(experiment)];
+    warnings.into_iter().flatten().chain(ignored_field_warnings(&experiment.arms)).collect()
 }
 
 /// Returns a warning if the load is sped up while an autoscaler still runs in real time.
@@ -41,33 +41,63 @@ fn scale_up_warning(arms: &[Arm]) -> Option<String> {
     Some(format!("Warning: the arm {} {problem}.{others}", arm.name))
 }
 
-/// Returns a warning about the first autoscaling field that is set but has no effect.
-fn ignored_field_warning(arms: &[Arm]) -> Option<String> {
-    arms.iter().find_map(|arm| {
-        let field = find_ignored_field(arm)?;
-        Some(format!(
-            "Warning: in the arm {}, room.{field} has no effect. It only applies to targets such as \
-             connectionsPerNode, and the arm sets none.",
-            arm.name
-        ))
+/// Returns a warning if the experiment restarts the operator, but the operator scales none of its arms.
+fn operator_restart_warning(experiment: &Experiment) -> Option<String> {
+    let restarts_operator = experiment.faults.iter().any(|(_, fault)| *fault == Fault::RestartOperator);
+    let is_affected = |arm: &Arm| matches!(arm.scaler, Scaler::BuiltIn { is_dry_run: false, .. });
+    (restarts_operator && !experiment.arms.iter().any(is_affected)).then(|| {
+        "Warning: the fault restartOperator has no effect. It only affects the built-in autoscaler, which scales none \
+         of the arms."
+            .to_owned()
     })
 }
 
-/// Returns the path of an autoscaling field that is set but has no effect.
-///
-/// Fields such as `headroomPercent` only apply to metric targets. An autoscaler that has only an `objective`
-/// ignores them.
-fn find_ignored_field(arm: &Arm) -> Option<String> {
-    let Scaler::BuiltIn { policy, .. } = &arm.scaler else { return None };
-    let has_only_an_objective = policy.objective.is_some()
-        && policy.targets == autoscaler::Targets::default()
-        && policy.max_delay_ms.is_none();
-    let applies_to_targets = |field: &String| {
-        field.strip_prefix("autoscaling.").is_some_and(|field| {
-            ["headroomPercent", "lookAhead", "scaleUpAfter", "scaleDownAfter"].contains(&field)
-        })
+/// Returns a warning for each ignored autoscaling field of each arm. The arms of a sweep share one warning per
+/// field.
+fn ignored_field_warnings(arms: &[Arm]) -> Vec<String> {
+    /// The arms of one sweep, or a single arm, that ignore `field`.
+    struct Affected<'a> {
+        group: &'a str,
+        field: &'static str,
+        arms: Vec<&'a str>,
+    }
+    let mut all: Vec<Affected<'_>> = Vec::new();
+    for arm in arms {
+        let group = sweep::sweep_name(&arm.name).unwrap_or(&arm.name);
+        for field in ignored_fields(arm) {
+            match all.iter_mut().find(|affected| (affected.group, affected.field) == (group, field)) {
+                Some(affected) => affected.arms.push(&arm.name),
+                None => all.push(Affected { group, field, arms: vec![&arm.name] }),
+            }
+        }
+    }
+    let warning = |Affected { group, field, arms }| {
+        let subject = match arms[..] {
+            [arm] => format!("the arm {arm}"),
+            _ => format!("{} arms of the sweep {group}", arms.len()),
+        };
+        format!(
+            "Warning: in {subject}, room.{field} has no effect. It only applies to targets such as \
+             connectionsPerNode: set a target, or remove the field."
+        )
     };
-    arm.explicit_field_paths().into_iter().find(applies_to_targets).filter(|_| has_only_an_objective)
+    all.into_iter().map(warning).collect()
+}
+
+/// Returns the paths of the autoscaling fields that an arm sets, but that have no effect without a target.
+fn ignored_fields(arm: &Arm) -> Vec<&'static str> {
+    let Scaler::BuiltIn { policy, .. } = &arm.scaler else { return Vec::new() };
+    if policy.targets != autoscaler::Targets::default() {
+        return Vec::new();
+    }
+    let mut fields = vec!["autoscaling.headroomPercent", "autoscaling.lookAhead"];
+    // The scale-up stabilization window also applies to scaling on the processing delay.
+    if policy.max_delay_ms.is_none() {
+        fields.push("autoscaling.scaleUpAfter");
+    }
+    let explicit_paths = arm.explicit_field_paths();
+    fields.retain(|field| explicit_paths.iter().any(|path| path == field));
+    fields
 }
 
 /// Checks whether an experiment arm's autoscaler scales up too late, once its chat nodes are already full, or

@@ -10,20 +10,22 @@ use std::{
 };
 
 use anstream::eprintln;
+use autoscaler::{Decision, Observation};
 use elasticity::{
+    controller::Controller,
     demand::Demand,
-    recorder::Intervals,
+    recorder::{Intervals, Recording},
     simulation::{self, Scenario},
     start_time::StartTime,
 };
 
 use super::{
     arm::{Arm, Scaler},
+    downsampling,
     file::Experiment,
     policy_process::PolicyFailed,
-    results::{self, FailedRun, Results, Run},
-    scaling::Trial,
-    thresholds,
+    results::{FailedRun, Results, Run},
+    scaling::{Scaling, Trial},
 };
 
 /// Maximum number of simulated chat nodes. It is ten times the maximum size of a real room.
@@ -45,6 +47,12 @@ const IGNORED_FIELDS: [&str; 7] = [
 pub(crate) enum SimulationError {
     Interrupted,
     Failed(String),
+}
+
+impl From<PolicyFailed> for SimulationError {
+    fn from(PolicyFailed(cause): PolicyFailed) -> Self {
+        Self::Failed(cause)
+    }
 }
 
 /// The generated client load for one repetition of the experiment. All simulated runs in that repetition
@@ -73,7 +81,7 @@ pub(crate) fn simulate(
 ) -> Results {
     let repeats = if is_stochastic(experiment) { experiment.spec.repeats } else { 1 };
     let count = experiment.arms.len() * repeats as usize;
-    let intervals = results::sampling_intervals(experiment, count);
+    let intervals = downsampling::sampling_intervals(experiment, count);
     let mut results = Results::new(experiment, intervals);
     results.simulated_start_seconds = Some(start_time.median.as_secs_f64());
     results.notes.extend(model_limitations(experiment, repeats));
@@ -145,16 +153,17 @@ pub(crate) fn simulate_run(
     intervals: Intervals,
     is_interrupted: &AtomicBool,
 ) -> Result<Run, SimulationError> {
+    Ok(Run::new(trial, record_run(trial, intervals, is_interrupted)?))
+}
+
+fn record_run(
+    trial: &Trial<'_>,
+    intervals: Intervals,
+    is_interrupted: &AtomicBool,
+) -> Result<Recording, SimulationError> {
     let Trial { experiment, arm, demand, start_time, .. } = *trial;
-    let failed = |PolicyFailed(cause)| SimulationError::Failed(cause);
-    let check_node_limit = |nodes: u32| match nodes {
-        ..=MAX_NODES => Ok(nodes),
-        _ => Err(SimulationError::Failed(format!(
-            "the room would have {nodes} nodes, but at most {MAX_NODES} can be simulated: raise node.maxConnections"
-        ))),
-    };
     let initial_replicas = check_node_limit(trial.initial_replicas())?;
-    let (mut scaling, nodes) = trial.start(initial_replicas).map_err(failed)?;
+    let (scaling, nodes) = trial.start(initial_replicas)?;
     let scenario = Scenario {
         demand,
         faults: &experiment.faults,
@@ -166,13 +175,40 @@ pub(crate) fn simulate_run(
         messages_per_second: experiment.load.messages_per_second,
         is_stateful: arm.is_stateful(),
     };
-    let recording = simulation::simulate(&scenario, trial.recorder(intervals), &mut |observation, now| {
-        if is_interrupted.load(Ordering::Relaxed) {
+    let mut controller = SupervisedScaling { scaling, is_interrupted };
+    simulation::simulate(&scenario, trial.recorder(intervals), &mut controller)
+}
+
+/// An arm's autoscaler, with the checks that stop a simulated run: an interrupt, and the limit on nodes.
+struct SupervisedScaling<'a> {
+    scaling: Scaling,
+    is_interrupted: &'a AtomicBool,
+}
+
+impl Controller for SupervisedScaling<'_> {
+    type Error = SimulationError;
+
+    fn decide(&mut self, observation: &Observation, now: Duration) -> Result<Decision, SimulationError> {
+        if self.is_interrupted.load(Ordering::Relaxed) {
             return Err(SimulationError::Interrupted);
         }
-        check_node_limit(scaling.decide(observation, now).map_err(failed)?)
-    })?;
-    Ok(Run::new(trial, recording))
+        let decision = self.scaling.decide(observation, now)?;
+        check_node_limit(decision.replicas)?;
+        Ok(decision)
+    }
+
+    fn restart_operator(&mut self, now: Duration) {
+        self.scaling.restart_operator(now);
+    }
+}
+
+fn check_node_limit(nodes: u32) -> Result<u32, SimulationError> {
+    match nodes {
+        ..=MAX_NODES => Ok(nodes),
+        _ => Err(SimulationError::Failed(format!(
+            "the room would have {nodes} nodes, but at most {MAX_NODES} can be simulated: raise node.maxConnections"
+        ))),
+    }
 }
 
 /// Returns whether the experiment involves randomness, so that repeats can give different results.
@@ -200,7 +236,6 @@ fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     if spec.load.resources.is_some() {
         ignored.push("load.resources".to_owned());
     }
-    ignored.extend(thresholds::unsimulated_metrics(spec).map(|key| format!("the threshold for {key}")));
     let notes = [
         (!ignored.is_empty()).then(|| format!("The simulation does not model messages, CPU or pods, so it ignores {}.", ignored.join(", "))),
         arms.iter().any(Arm::is_stateful).then(|| {
@@ -218,5 +253,7 @@ fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     notes.into_iter().flatten().collect()
 }
 
+#[cfg(test)]
+mod decision_tests;
 #[cfg(test)]
 pub(crate) mod tests;

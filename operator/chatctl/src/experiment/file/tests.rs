@@ -98,6 +98,12 @@ fn errors_locate_the_mistake_in_the_file() {
         ("{maxConnections: 10}", "{}", "room.node.maxConnections is missing"),
         ("  arms", "  faults: [{at: 20s, killNodes: 1}]\n  arms", "spec.faults[0].at: the load has ended"),
         ("  arms", "  faults: [{at: 2s}]\n  arms", "spec.faults[0]: set exactly one of"),
+        ("  arms", "  faults: [{at: 2s, rollout: false}]\n  arms", "spec.faults[0]: set exactly one of"),
+        (
+            "  arms",
+            "  faults: [{at: 2s, rollout: true, restartOperator: true}]\n  arms",
+            "set exactly one of",
+        ),
         ("start: 10", "start: 10, file: day.csv", "exactly one of stages, csv and file"),
         ("  arms", "  begin: hot\n  arms", "spec.begin"),
         ("  arms", "  nodeStart: {median: 90s, p95: 1m}\n  arms", "p95 must be at least the median"),

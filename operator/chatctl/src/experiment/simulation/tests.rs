@@ -7,7 +7,7 @@ use super::{
         file::{parse, tests::manifest},
         scaling::DEFAULT_START_TIME,
         simulation_check::SimulationCheck,
-        table,
+        table, thresholds,
     },
     *,
 };
@@ -111,9 +111,46 @@ fn misleading_settings_cause_a_warning() {
     assert_eq!(results(STEP, &hpa(90), &[]).notes, [""; 0]);
     assert!(results(STEP, &hpa(91), &[]).notes[0].contains("never grows"));
     assert!(results(&STEADY.replace("]}", "], speed: 60}"), &hpa(80), &[]).notes[0].contains("speed 60"));
-    let idle =
-        "[{name: a, room: {autoscaling: {maxReplicas: 9, lookAhead: 1m, objective: {waitingPercent: 1}}}}]";
-    assert!(results(STEP, idle, &[]).notes[0].contains("lookAhead has no effect"));
+    let restart = ["faults: [{at: 5s, restartOperator: true}]"];
+    assert!(results(STEP, &hpa(80), &restart).notes[0].contains("restartOperator has no effect"));
+    assert_eq!(results(STEP, &format!("[{BUILT_IN}, {HPA}]"), &restart).notes, [""; 0]);
+}
+
+#[test]
+fn each_ignored_field_of_each_arm_or_sweep_has_one_warning() {
+    let arm = |name: &str, fields: &str| {
+        format!(
+            "{{name: {name}, room: {{autoscaling: {{maxReplicas: 9, objective: {{waitingPercent: 1}}, {fields}}}}}}}"
+        )
+    };
+    let arms = [
+        arm("a", "lookAhead: 1m, headroomPercent: 10, scaleUpAfter: 5s, scaleDownAfter: 1m"),
+        arm("b", "lookAhead: [1m, 2m, 3m]"),
+        arm("c", "lookAhead: 1m, connectionsPerNode: 80"),
+    ];
+    let notes = results(STEP, &format!("[{}]", arms.join(", ")), &[]).notes;
+    let subjects: Vec<&str> = notes.iter().filter_map(|note| note.split(" has no effect").next()).collect();
+    assert_eq!(
+        subjects,
+        [
+            "Warning: in the arm a, room.autoscaling.headroomPercent",
+            "Warning: in the arm a, room.autoscaling.lookAhead",
+            "Warning: in the arm a, room.autoscaling.scaleUpAfter",
+            "Warning: in 3 arms of the sweep b, room.autoscaling.lookAhead",
+        ]
+    );
+}
+
+#[test]
+fn deliveries_follow_a_fractional_message_rate() {
+    let load = STEADY.replace("]}", "], messagesPerSecond: 0.2}");
+    let arms = "[{name: a, room: {node: {maxConnections: 1000}, autoscaling: {maxReplicas: 50, deliveriesPerNode: 80}}}]";
+    let results = results(&load, arms, &[]);
+    assert!(
+        results.runs[0].totals().all(|totals| totals.running == 4),
+        "300 deliveries per second need 4 nodes"
+    );
+    assert!(serde_json::to_string(&results).unwrap().contains(r#""messagesPerSecond":0.2"#));
 }
 
 #[test]

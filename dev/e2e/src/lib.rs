@@ -5,6 +5,7 @@ pub mod cluster;
 pub mod membership_history;
 pub mod numbers;
 pub mod registry;
+pub mod replica_history;
 pub mod room;
 pub mod scenarios;
 pub mod service_endpoints;

@@ -1,6 +1,6 @@
 //! Scenarios that run ChatExperiments in the cluster.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Result, ensure};
 
@@ -94,7 +94,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
 /// Manifest of a ChatExperiment that tests autoscaling of a stateless and a stateful room.
 ///
 /// The load first rises above the initial capacity of both rooms, which forces a scale-up. It then stays low
-/// long enough for a newly started autoscaler to scale down.
+/// long enough for the restarted autoscaler to scale down. The rooms are rolled out last, when they are small.
 const AUTOSCALING_MANIFEST: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
@@ -102,11 +102,13 @@ metadata: {name: objective, namespace: objective}
 spec:
   room:
     node: {maxConnections: 50}
-    autoscaling: {maxReplicas: 6, objective: {waitingPercent: 1}}
+    autoscaling: {maxReplicas: 6, objective: {waitingPercent: 1}, scaleDownAfter: 30s}
   load:
     start: 20
     stages: [{duration: 30s, target: 170}, {duration: 30s, target: 170}, {duration: 10s, target: 20}, {duration: 140s, target: 20}]
     visits: {stay: 2m}
+    messagesPerSecond: 0.5
+  faults: [{at: 50s, restartOperator: true}, {at: 170s, rollout: true}]
   arms:
     - {name: stateless}
     - {name: stateful, room: {mode: {stateful: {}}}}
@@ -154,6 +156,12 @@ pub(super) async fn objective_scales_both_shapes(world: &mut World) -> Result<St
             "an autoscaling event does not state its reason: {notes}"
         );
     }
+    // A rollout of the stateless room creates a second ReplicaSet.
+    let selector = "--field-selector=reason=ScalingReplicaSet,involvedObject.name=objective-1";
+    let notes = kubectl(&["get", "events", selector, "--output=jsonpath={.items[*].message}"]).await?;
+    let replica_sets: BTreeSet<&str> =
+        notes.split(' ').filter(|word| word.starts_with("objective-1-")).collect();
+    ensure!(replica_sets.len() == 2, "the stateless room was not rolled out once: {notes}");
     cluster.delete_namespaces(&["objective"]).await?;
     Ok(summary)
 }

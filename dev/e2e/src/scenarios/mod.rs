@@ -4,6 +4,7 @@
 //! earlier scenarios of its track, in which rooms are created, used, broken, changed and deleted.
 
 mod accounts;
+mod autoscaler_safety;
 mod bad_week;
 mod check_pod;
 mod cluster_policies;
@@ -200,7 +201,7 @@ scenarios! {
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
     multi_node::room_uses_jetstream [] "a room with its log in an external NATS JetStream is scaled and rolled out, and the server restarts",
     experiment::experiment_compares_rooms [Long] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
-    experiment::objective_scales_both_shapes [Long] "configured only with an objective, the autoscaler grows and shrinks a stateless and a stateful room, and no message is lost",
+    experiment::objective_scales_both_shapes [Long] "configured only with an objective, the autoscaler grows and shrinks a stateless and a stateful room across an operator restart and a rollout, and no message is lost",
     cluster_policies::quota_refuses_the_pods [] "a quota rejects the pods: the rooms report it, and start once it is raised",
     plugin::plugin_operates_a_room [Long] "with the role `edit`, `kubectl chatroom` restarts a room, takes and lists backups, shows its status and writes a report",
     // The Kubernetes 1.34 API server panics when a MutatingAdmissionPolicy adds a list, as the policy in this
@@ -228,6 +229,7 @@ scenarios! {
     many_rooms::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
     external_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
     external_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
+    autoscaler_safety::objective_keeps_nodes_through_outages [Long] "a room with an objective keeps its nodes while all clients are cut off for two minutes and across a restart of the operator, and shrinks once the clients stay away",
     split_history::room_holds_more_than_a_volume [Long] "a room whose history is 1.5 times a volume grows from 7 to 9 nodes, refuses to shrink to 3, loses a machine, and is backed up and restored",
     }
     BadWeek {

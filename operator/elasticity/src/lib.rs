@@ -5,22 +5,28 @@
 //! - Baseline autoscalers: the Kubernetes HPA (`hpa.rs`), and an oracle that knows future demand
 //!   (`hindsight.rs`).
 //! - The simulation loop (`simulation.rs`) and its numerical model of a room (`room.rs`).
+//! - Rules that real and simulated runs share: the interface to an autoscaler (`controller.rs`), and the order
+//!   of a rollout (`rollout.rs`).
 //! - Shared by real and simulated runs: samples and scaling decisions (`sample.rs`, `decision.rs`,
-//!   `recorder.rs`), the metrics computed from them (`metrics.rs`, `forecast_error.rs`), and confidence
-//!   intervals for comparing runs (`statistics.rs`).
+//!   `interval.rs`, `recorder.rs`), the metrics computed from them (`metrics.rs`, `forecast_error.rs`,
+//!   `window.rs`), and confidence intervals for comparing runs (`statistics.rs`).
 
+pub mod controller;
 pub mod decision;
 pub mod demand;
 mod forecast_error;
 pub mod hindsight;
 pub mod hpa;
+pub mod interval;
 pub mod metrics;
 pub mod recorder;
+pub mod rollout;
 mod room;
 pub mod sample;
 pub mod simulation;
 pub mod start_time;
 pub mod statistics;
+pub mod window;
 
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 

@@ -33,7 +33,7 @@ pub struct SloSummary {
 }
 
 /// The quality and cost metrics of one experiment run.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
     /// Percentage of total client time spent waiting for a connection.
@@ -72,6 +72,13 @@ pub struct Summary {
     /// `None` if the autoscaler reported no forecasts, and in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast_error_percent: Option<f64>,
+    /// Highest number of running nodes. `None` in older result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_nodes: Option<u32>,
+    /// Connected clients as a percentage of the capacity of the running nodes, both summed over time. `None`
+    /// in older result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub utilisation_percent: Option<f64>,
     pub node_minutes: f64,
     /// Average number of reconnects per client per hour, including reconnects caused by rebalancing.
     pub reconnects_per_client_hour: f64,
@@ -104,7 +111,10 @@ pub struct MetricsConfig {
 /// seconds that it covers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MetricsAccumulator {
+    /// Time of the latest sample, including skipped samples.
     time: f64,
+    /// Total time that the added samples cover.
+    duration: f64,
     client_seconds: f64,
     waiting_client_seconds: f64,
     under_provisioned: ConditionTimer,
@@ -114,6 +124,7 @@ pub(crate) struct MetricsAccumulator {
     spare: f64,
     excess: f64,
     node_seconds: f64,
+    peak_nodes: u32,
     replicas: Option<u32>,
     actions: u32,
     p99: Vec<f64>,
@@ -158,6 +169,7 @@ impl MetricsAccumulator {
     pub(crate) fn add(&mut self, config: &MetricsConfig, totals: &Totals, nodes: &[Node], replicas: u32) {
         let step = totals.seconds - self.time;
         self.time = totals.seconds;
+        self.duration += step;
         let (needed, serving) = (totals.needed_nodes(config.capacity), totals.serving);
         let part = |nodes: u32, of: u32| f64::from(nodes) / f64::from(of.max(1)) * step;
         self.client_seconds += f64::from(totals.clients) * step;
@@ -169,6 +181,7 @@ impl MetricsAccumulator {
         self.spare += part(serving.saturating_sub(needed), serving);
         self.excess += part(serving.saturating_sub(needed), needed);
         self.node_seconds += f64::from(totals.running) * step;
+        self.peak_nodes = self.peak_nodes.max(totals.running);
         self.actions += u32::from(self.replicas.replace(replicas).is_some_and(|before| before != replicas));
         self.p99.extend(Some(totals.p99_ms).filter(|delay| *delay > 0.0));
         self.forecast_error.add_sample(totals);
@@ -191,6 +204,14 @@ impl MetricsAccumulator {
         }
     }
 
+    /// Advances to a sample without counting it. The next sample is still compared with this one to detect
+    /// scaling actions.
+    pub(crate) fn skip(&mut self, totals: &Totals, replicas: u32) {
+        self.time = totals.seconds;
+        self.replicas = Some(replicas);
+        self.serving = Some(totals.serving);
+    }
+
     /// Adds a forecast that was made at the time of the latest sample.
     pub(crate) fn add_forecast(&mut self, forecast: &autoscaler::Forecast) {
         self.forecast_error.add_forecast(self.time, forecast);
@@ -198,7 +219,9 @@ impl MetricsAccumulator {
 
     pub(crate) fn summary(mut self, config: &MetricsConfig, reconnects: u64) -> Summary {
         let ratio = |part: f64, whole: f64| if whole > 0.0 { part / whole } else { 0.0 };
-        let of_time = |part: f64| ratio(100.0 * part, self.time);
+        let of_time = |part: f64| ratio(100.0 * part, self.duration);
+        let connected_client_seconds = self.client_seconds - self.waiting_client_seconds;
+        let capacity_seconds = self.node_seconds * f64::from(config.capacity);
         self.p99.sort_by(f64::total_cmp);
         Summary {
             waiting_percent: ratio(100.0 * self.waiting_client_seconds, self.client_seconds),
@@ -209,8 +232,12 @@ impl MetricsAccumulator {
             spare_percent: of_time(self.spare),
             excess_percent: Some(of_time(self.excess)),
             scaling_actions: Some(self.actions),
-            cost_multiple: config.ideal_mean_nodes.map(|nodes| ratio(self.node_seconds, nodes * self.time)),
+            cost_multiple: config
+                .ideal_mean_nodes
+                .map(|nodes| ratio(self.node_seconds, nodes * self.duration)),
             forecast_error_percent: self.forecast_error.percent(),
+            peak_nodes: Some(self.peak_nodes),
+            utilisation_percent: Some(ratio(100.0 * connected_client_seconds, capacity_seconds)),
             node_minutes: self.node_seconds / 60.0,
             reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.client_seconds),
             p99_ms: self.p99.get(self.p99.len() / 2).copied().unwrap_or_default(),
@@ -278,6 +305,9 @@ pub(crate) mod tests {
             scaling_actions: Some(2),
             cost_multiple: Some(17.0 / 16.0),
             forecast_error_percent: None,
+            peak_nodes: Some(3),
+            // 90 client seconds on 17 node seconds, with a capacity of 10.
+            utilisation_percent: Some(100.0 * 90.0 / 170.0),
             node_minutes: 17.0 / 60.0,
             reconnects_per_client_hour: 180.0,
             p99_ms: 2.0,

@@ -1,20 +1,25 @@
 //! Records the per-second samples of a run.
 //!
 //! The metrics use every sample. The stored time series are downsampled by keeping the worst sample of each
-//! interval, so that load spikes and outages stay visible.
+//! interval, so that outages stay visible. The extremes of each interval are stored with that sample.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
     decision::ScalingDecision,
+    interval::IntervalStats,
     metrics::{MetricsAccumulator, MetricsConfig, Summary},
     sample::{Node, Sample, Totals},
+    window::{TimeWindow, WindowAccumulator, WindowSummary},
 };
 
 /// Maximum number of nodes in a sample. In a larger room, samples omit the per-node connection counts.
 const MAX_NODES_PER_SAMPLE: usize = 20;
 /// Maximum number of node start times recorded per run.
 const MAX_RECORDED_START_TIMES: usize = 100;
+/// Maximum number of scaling decisions stored per run. It bounds the memory use of an autoscaler that scales
+/// every second for weeks.
+const MAX_STORED_DECISIONS: usize = 1_000_000;
 
 /// The name and connection count of each node.
 type NodeConnections = Vec<(Arc<str>, u32)>;
@@ -30,13 +35,19 @@ pub struct Intervals {
 #[derive(Clone, Debug)]
 pub struct Recording {
     pub summary: Summary,
+    /// The metrics within each window that was added with [`Recorder::add_window`].
+    pub windows: Vec<WindowSummary>,
     pub samples: Vec<Sample>,
     /// Time series of room-wide totals. It has a finer resolution than `samples`, but no per-node data.
     pub rows: Vec<Totals>,
+    /// The statistics of each row's interval. Empty if `rows` is not downsampled.
+    pub row_stats: Vec<IntervalStats>,
     /// Duration of each scale-up, in seconds, from the request until the new nodes were serving.
     pub scale_up_seconds: Vec<f64>,
     /// The scaling decisions, in chronological order.
     pub decisions: Vec<ScalingDecision>,
+    /// Total number of scaling decisions. It exceeds the length of `decisions` if that list reached its limit.
+    pub decision_count: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -44,22 +55,53 @@ pub struct Recorder {
     config: MetricsConfig,
     intervals: Intervals,
     sample_count: usize,
+    latest_sample_seconds: f64,
+    reconnects: u64,
     metrics: MetricsAccumulator,
+    windows: Vec<WindowAccumulator>,
     samples: Vec<(Totals, NodeConnections)>,
+    sample_stats: Vec<IntervalStats>,
     rows: Vec<Totals>,
+    row_stats: Vec<IntervalStats>,
     starts: StartTimeTracker,
     decisions: Vec<ScalingDecision>,
+    decision_count: usize,
 }
 
 impl Recorder {
     pub fn new(config: MetricsConfig, intervals: Intervals) -> Self {
-        let (metrics, samples, rows, starts, decisions) = Default::default();
-        Self { config, intervals, sample_count: 0, metrics, samples, rows, starts, decisions }
+        Self {
+            config,
+            intervals,
+            sample_count: 0,
+            latest_sample_seconds: 0.0,
+            reconnects: 0,
+            metrics: MetricsAccumulator::default(),
+            windows: Vec::new(),
+            samples: Vec::new(),
+            sample_stats: Vec::new(),
+            rows: Vec::new(),
+            row_stats: Vec::new(),
+            starts: StartTimeTracker::default(),
+            decisions: Vec::new(),
+            decision_count: 0,
+        }
+    }
+
+    /// Also computes the metrics within `window`. Call this before the first sample is recorded.
+    ///
+    /// `ideal_mean_nodes` replaces [`MetricsConfig::ideal_mean_nodes`] for the window.
+    pub fn add_window(&mut self, window: TimeWindow, ideal_mean_nodes: f64) {
+        let config = MetricsConfig { ideal_mean_nodes: Some(ideal_mean_nodes), ..self.config };
+        self.windows.push(WindowAccumulator::new(window, config));
     }
 
     /// Records the sample for one second. `replicas` is the room's desired replica count.
     pub fn record(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
         self.metrics.add(&self.config, &totals, nodes, replicas);
+        for window in &mut self.windows {
+            window.add(&totals, nodes, replicas);
+        }
         self.starts.record(&totals);
         match self.rows.get_mut(self.sample_count / self.intervals.rows) {
             Some(row) if totals.is_worse_than(row) => *row = totals,
@@ -73,12 +115,34 @@ impl Recorder {
             self.samples
                 .push((totals, shown.iter().map(|node| (node.name.clone(), node.connections)).collect()));
         }
+        let stats = IntervalStats::of_sample(self.latest_sample_seconds, &totals);
+        if self.intervals.samples > 1 {
+            merge_at(&mut self.sample_stats, at, &stats);
+        }
+        if self.intervals.rows > 1 {
+            merge_at(&mut self.row_stats, self.rows.len() - 1, &stats);
+        }
+        self.latest_sample_seconds = totals.seconds;
         self.sample_count += 1;
+    }
+
+    /// Records the number of reconnects since the start of the run, so that time windows get their share.
+    ///
+    /// Call this after each [`Self::record`].
+    pub fn record_reconnects(&mut self, total: u64) {
+        for window in &mut self.windows {
+            window.add_reconnects(total.saturating_sub(self.reconnects));
+        }
+        self.reconnects = self.reconnects.max(total);
     }
 
     /// Records a scaling decision. A decision that leaves the replica count unchanged is ignored.
     pub fn record_decision(&mut self, decision: ScalingDecision) {
-        if decision.from != decision.to {
+        if decision.from == decision.to {
+            return;
+        }
+        self.decision_count += 1;
+        if self.decisions.len() < MAX_STORED_DECISIONS {
             self.decisions.push(decision);
         }
     }
@@ -88,17 +152,36 @@ impl Recorder {
     /// Call this at most once per second, after [`Self::record`], whether or not the room scales.
     pub fn record_forecast(&mut self, forecast: &autoscaler::Forecast) {
         self.metrics.add_forecast(forecast);
+        for window in &mut self.windows {
+            window.add_forecast(forecast);
+        }
     }
 
+    /// Ends the recording. `reconnects` is the number of reconnects in the whole run.
     pub fn finish(self, reconnects: u64) -> Recording {
-        let sample = |(totals, nodes): (_, Vec<_>)| Sample { totals, nodes: nodes.into_iter().collect() };
+        let sample = |(index, (totals, nodes)): (usize, (Totals, NodeConnections))| Sample {
+            totals,
+            nodes: nodes.into_iter().collect(),
+            interval: self.sample_stats.get(index).copied(),
+        };
         Recording {
             summary: self.metrics.summary(&self.config, reconnects),
-            samples: self.samples.into_iter().map(sample).collect(),
+            windows: self.windows.into_iter().filter_map(WindowAccumulator::finish).collect(),
+            samples: self.samples.into_iter().enumerate().map(sample).collect(),
             rows: self.rows,
+            row_stats: self.row_stats,
             scale_up_seconds: self.starts.measured,
             decisions: self.decisions,
+            decision_count: self.decision_count,
         }
+    }
+}
+
+/// Merges `next` into the interval at `index`, or appends it if that interval has not started yet.
+fn merge_at(intervals: &mut Vec<IntervalStats>, index: usize, next: &IntervalStats) {
+    match intervals.get_mut(index) {
+        Some(interval) => interval.merge(next),
+        None => intervals.push(*next),
     }
 }
 
@@ -129,8 +212,66 @@ impl StartTimeTracker {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
-    use crate::metrics::tests::totals;
+    use crate::{interval::Spread, metrics::tests::totals};
+
+    fn recorder(interval: usize) -> Recorder {
+        let config = MetricsConfig { capacity: 100, ..MetricsConfig::default() };
+        Recorder::new(config, Intervals { samples: interval, rows: interval })
+    }
+
+    fn forecast(expected: f64, horizon_seconds: u64) -> autoscaler::Forecast {
+        let horizon = Duration::from_secs(horizon_seconds);
+        autoscaler::Forecast { demand: 0.0, horizon, expected, headroom: 1_000.0 }
+    }
+
+    #[test]
+    fn downsampling_preserves_a_peak_of_nodes_that_follows_the_worst_second() {
+        let mut recorder = recorder(4);
+        for (second, (clients, nodes)) in (1..).zip([(900, 2), (100, 143), (100, 62), (100, 1), (50, 1)]) {
+            recorder.record(totals(second.into(), clients, clients.min(200), nodes), &[], nodes);
+        }
+        let Recording { summary, samples, row_stats, .. } = recorder.finish(0);
+        let stats = samples[0].interval.unwrap();
+        assert_eq!((samples[0].totals.running, summary.peak_nodes), (2, Some(143)));
+        assert_eq!(stats.serving, Spread { min: 1.0, mean: 52.0, max: 143.0 });
+        assert_eq!((stats.to_seconds, stats.max_running, stats.max_waiting), (4.0, 143, 700));
+        assert_eq!(row_stats, [stats, IntervalStats::of_sample(4.0, &totals(5.0, 50, 50, 1))]);
+    }
+
+    #[test]
+    fn a_forecast_is_compared_with_the_demand_at_the_end_of_its_horizon() {
+        let mut recorder = recorder(1);
+        // The second forecast is due before the first one, and the last two are not due within the run.
+        let forecasts = [forecast(440.0, 3), forecast(270.0, 1), forecast(9.0, 2), forecast(9.0, 1)];
+        for (second, forecast) in (1..).zip(forecasts) {
+            recorder.record(totals(second.into(), second * 100, 100, 1), &[], 1);
+            recorder.record_forecast(&forecast);
+        }
+        assert_eq!(recorder.finish(0).summary.forecast_error_percent, Some(100.0 * 70.0 / 700.0));
+    }
+
+    #[test]
+    fn a_window_counts_only_its_own_seconds() {
+        let mut recorder = recorder(1);
+        recorder.add_window(TimeWindow { from_seconds: 2, to_seconds: Some(4) }, 1.0);
+        recorder.add_window(TimeWindow { from_seconds: 9, to_seconds: None }, 1.0);
+        for (second, (connected, nodes)) in (1_u32..).zip([(0, 9), (0, 9), (100, 2), (80, 2), (0, 7)]) {
+            // Samples of a real run are slightly late.
+            recorder.record(totals(f64::from(second) + 0.25, 100, connected, nodes), &[], nodes);
+            recorder.record_reconnects(u64::from(second) * 10);
+            recorder.record_forecast(&forecast(if second == 3 { 105.0 } else { 0.0 }, 1));
+        }
+        let [WindowSummary { summary, .. }] = recorder.finish(50).windows[..] else {
+            panic!("only the first window has samples")
+        };
+        assert_eq!((summary.waiting_percent, summary.over_percent), (10.0, 100.0));
+        assert_eq!((summary.peak_nodes, summary.scaling_actions), (Some(2), Some(1)));
+        assert_eq!((summary.cost_multiple, summary.forecast_error_percent), (Some(2.0), Some(5.0)));
+        assert_eq!(summary.reconnects_per_client_hour, 20.0 * 3600.0 / 200.0);
+    }
 
     #[test]
     fn downsampling_preserves_a_short_spike() {

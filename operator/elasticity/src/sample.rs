@@ -4,6 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+use crate::interval::IntervalStats;
+
 /// Room-wide measurements for the interval since the previous sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,12 +28,17 @@ pub struct Totals {
     pub clients_cpu: f64,
 }
 
+/// A stored sample. In a downsampled series, it is the worst sample of its interval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     #[serde(flatten)]
     pub totals: Totals,
     /// Connection count of each node, keyed by node name.
     pub nodes: BTreeMap<Arc<str>, u32>,
+    /// Statistics of all samples in the interval. `None` if the series is not downsampled, and in older
+    /// result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interval: Option<IntervalStats>,
 }
 
 /// The state of one chat node at the time of a sample.

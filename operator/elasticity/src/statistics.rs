@@ -3,6 +3,9 @@
 /// Significance level (α): the probability that a confidence interval does not contain the true value.
 const SIGNIFICANCE_LEVEL: f64 = 0.05;
 
+/// Relative difference up to which two metrics are equal. Metrics are sums of up to millions of terms.
+const RELATIVE_TOLERANCE: f64 = 1e-9;
+
 /// Two-sided 95% critical values of Student's t-distribution, for 1 to 10 degrees of freedom.
 const T_CRITICAL_VALUES: [f64; 10] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
 
@@ -37,6 +40,14 @@ impl Difference {
     pub fn is_significant(&self) -> bool {
         self.lower > 0.0 || self.upper < 0.0
     }
+}
+
+/// Returns `value − base`, or zero if the two differ only by floating-point error.
+///
+/// Such an error can have the same sign in every pair of runs, and would then be significant.
+pub fn difference(value: f64, base: f64) -> f64 {
+    let is_rounding_error = (value - base).abs() <= RELATIVE_TOLERANCE * value.abs().max(base.abs());
+    if is_rounding_error { 0.0 } else { value - base }
 }
 
 /// Returns the median of `values`, which must be sorted, or `None` if the slice is empty.
@@ -83,6 +94,11 @@ mod tests {
         }
         assert_eq!(of(0), None);
         assert_eq!([&[][..], &[1.0, 2.0], &[1.0, 2.0, 9.0]].map(median), [None, Some(1.5), Some(2.0)]);
+    }
+
+    #[test]
+    fn floating_point_error_is_not_a_difference() {
+        assert_eq!([difference(0.1 + 0.2, 0.3), difference(1e-12, 0.0)], [0.0, 1e-12]);
     }
 
     #[test]

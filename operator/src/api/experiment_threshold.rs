@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::DurationText;
+
 /// A pass/fail limit on a result metric. The experiment fails if the limit is violated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -17,7 +19,8 @@ pub struct Threshold {
     pub arm: Option<String>,
 
     /// Name of the metric to check, such as waitingPercent or nodeMinutes. Valid names are the keys of a
-    /// run's summary in results.json. The limits apply to the median over all repetitions.
+    /// run's summary in results.json. The limits apply to the median over all repetitions. The check fails
+    /// if a run has no value for the metric.
     #[schemars(length(min = 1, max = 100))]
     pub figure: String,
 
@@ -28,6 +31,16 @@ pub struct Threshold {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub versus: Option<String>,
+
+    /// Start of the time window in which the metric is measured, such as 10m. Use it to exclude a warm-up.
+    /// Defaults to the start of the load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<DurationText>,
+
+    /// End of the time window in which the metric is measured, as the time since the start of the load, such
+    /// as 2h. Defaults to the end of the load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<DurationText>,
 
     /// Maximum allowed value of the metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,78 +1,103 @@
 //! SVG charts of an experiment. Each chart is written to its own file and embedded in the report.
+//!
+//! The other modules describe a chart as a [`figure::Figure`], and `figure.rs` draws it with the `plotters`
+//! library. Series differ in dash pattern or marker as well as in colour, so that the charts also work in
+//! greyscale.
 
+mod axis;
+mod figure;
+mod legend;
+mod style;
+#[cfg(test)]
+mod tests;
+mod time_axis;
 mod time_series;
 mod trade_off;
 
-use super::{pareto::ParetoFront, results::Results};
+use anyhow::Result;
+
+use self::{figure::Figure, time_series::Scale};
+use super::{
+    pareto::ParetoFront,
+    results::{Results, Run},
+};
 
 /// Opening text of every generated SVG file. It is used to recognize and delete outdated chart files.
 pub(crate) const SVG_PREFIX: &str = "<svg class=\"chatctl\" xmlns=\"http://www.w3.org/2000/svg\"";
-
-const INFALLIBLE_WRITE: &str = "writing to a String cannot fail";
-const WIDTH: f64 = 760.0;
-/// Colour-blind-safe palette for the charts.
-const COLOURS: [&str; 8] =
-    ["#4477aa", "#cc6677", "#117733", "#ddcc77", "#88ccee", "#aa4499", "#999933", "#bbbbbb"];
+/// Maximum number of arms in a chart that overlays arms. More lines cannot be told apart.
+const MAX_OVERLAID_ARMS: usize = 5;
+/// Maximum length of an arm's name in the name of a chart file.
+const MAX_FILE_NAME_CHARS: usize = 80;
 
 pub(crate) struct Chart {
     pub(crate) file: String,
     pub(crate) svg: String,
 }
 
-/// Renders the scatter plot of cost against client waiting time. Returns `None` if the experiment has fewer
-/// than two arms to compare.
-pub(crate) fn pareto_chart(front: &ParetoFront<'_>) -> Option<Chart> {
-    (front.points.len() > 1).then(|| Chart { file: "front.svg".to_owned(), svg: trade_off::chart(front) })
+/// All charts of an experiment. Time series show the first run of an arm.
+pub(crate) struct Charts<'a> {
+    /// Waiting against cost. `None` if the experiment has only one arm.
+    pub(crate) pareto: Option<Chart>,
+    /// Time series that overlay several arms. Empty if the experiment has only one arm.
+    pub(crate) overlays: Vec<Chart>,
+    pub(crate) overlaid_arm_count: usize,
+    pub(crate) arms: Vec<ArmCharts<'a>>,
 }
 
-/// The time-series charts of one experiment arm.
+/// The time-series charts of one run.
 pub(crate) struct ArmCharts<'a> {
-    pub(crate) arm_name: &'a str,
+    pub(crate) run: &'a Run,
     pub(crate) charts: Vec<Chart>,
 }
 
-/// Renders time-series charts for the experiment arms that the report displays, using the first run of each
-/// arm.
-pub(crate) fn arm_charts<'a>(results: &Results, front: &ParetoFront<'a>) -> Vec<ArmCharts<'a>> {
-    let runs: Vec<_> = front.points_to_display().into_iter().map(|point| point.runs.all[0]).collect();
-    let scale = time_series::Scale::for_runs(results, &runs);
-    let render_run = |(number, run): (usize, &'a super::results::Run)| {
-        let words = run.arm.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let mut name = words.collect::<Vec<_>>().join("-");
-        name.truncate(80);
-        let latency = (!results.is_simulated()).then(|| ("delays", time_series::latency_chart(run, &scale)));
-        let charts = [
-            ("nodes", time_series::nodes_chart(run, &scale)),
-            ("clients", time_series::clients_chart(run, &scale)),
-        ];
-        let chart = |(kind, svg)| Chart { file: format!("{number:02}-{name}-{kind}.svg"), svg };
-        ArmCharts {
-            arm_name: run.arm.as_str(),
-            charts: charts.into_iter().chain(latency).map(chart).collect(),
-        }
-    };
-    (1..).zip(runs).map(render_run).collect()
-}
-
-fn svg(label: &str, height: f64, content: &str) -> String {
-    format!(
-        "{SVG_PREFIX} viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\" font-family=\"sans-serif\" font-size=\"11\" \
-         fill=\"#555\"><rect width=\"{WIDTH}\" height=\"{height}\" fill=\"#fff\"/>{content}</svg>\n",
-        escape_html(label)
-    )
-}
-
-/// Escapes text for HTML and XML. Control characters other than newlines become spaces.
-pub(crate) fn escape_html(text: &str) -> String {
-    let text = text.replace(|char: char| char.is_control() && char != '\n', " ");
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
-/// Formats a number compactly for an axis label, such as `280` or `100M`.
-fn format_axis_label(number: f64) -> String {
-    match number {
-        ..10_000.0 => format!("{number:.0}"),
-        ..10_000_000.0 => format!("{:.0}k", number / 1e3),
-        _ => format!("{:.0}M", number / 1e6),
+impl Chart {
+    fn render(name: &str, figure: &Figure) -> Result<Self> {
+        Ok(Self { file: format!("{name}.svg"), svg: figure.to_svg()? })
     }
+}
+
+impl<'a> Charts<'a> {
+    pub(crate) fn render(results: &Results, front: &ParetoFront<'a>) -> Result<Self> {
+        let displayed: Vec<&Run> = front.points_to_display().iter().map(|point| point.runs.all[0]).collect();
+        let overlaid: Vec<&Run> =
+            front.best_points(MAX_OVERLAID_ARMS).iter().map(|point| point.runs.all[0]).collect();
+        let scale = Scale::for_runs(results, &displayed);
+        let mut charts =
+            Self { pareto: None, overlays: Vec::new(), overlaid_arm_count: overlaid.len(), arms: Vec::new() };
+        if front.points.len() > 1 {
+            charts.pareto = Some(Chart::render("front", &trade_off::figure(front))?);
+            charts
+                .overlays
+                .push(Chart::render("arms-nodes", &time_series::nodes_overlay(&overlaid, &scale))?);
+            // Summing the worst seconds of older results would overstate the waiting.
+            if results.has_interval_stats() {
+                let figure = time_series::waiting_overlay(&overlaid, &scale);
+                charts.overlays.push(Chart::render("arms-waiting", &figure)?);
+            }
+        }
+        for (number, run) in (1..).zip(displayed) {
+            let prefix = format!("{number:02}-{}", file_name_part(&run.arm));
+            let render = |kind: &str, figure| Chart::render(&format!("{prefix}-{kind}"), &figure);
+            let mut of_run = vec![
+                render("nodes", time_series::nodes(run, &scale))?,
+                render("clients", time_series::clients(run, &scale))?,
+            ];
+            if !results.is_simulated() {
+                of_run.push(render("delays", time_series::latency(run, &scale))?);
+            }
+            charts.arms.push(ArmCharts { run, charts: of_run });
+        }
+        Ok(charts)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Chart> {
+        self.pareto.iter().chain(&self.overlays).chain(self.arms.iter().flat_map(|arm| &arm.charts))
+    }
+}
+
+fn file_name_part(arm: &str) -> String {
+    let words = arm.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let mut name = words.collect::<Vec<_>>().join("-");
+    name.truncate(MAX_FILE_NAME_CHARS);
+    name
 }

@@ -2,7 +2,10 @@
 
 use elasticity::{metrics::Summary, statistics};
 
-use super::results::{ArmRuns, Results, Run};
+use super::{
+    number_format::NumberFormat,
+    results::{ArmRuns, Results, Run},
+};
 
 /// Maximum percentage of a run's duration in which the SLO may be missed although the room has enough nodes.
 ///
@@ -27,16 +30,8 @@ pub(crate) struct Column {
     pub(crate) formula: &'static str,
     pub(crate) source: &'static str,
     pub(crate) value: fn(&Summary) -> Option<f64>,
-    format: ValueFormat,
+    pub(crate) format: NumberFormat,
     category: MetricCategory,
-    /// Whether the column is included in compact tables, such as the terminal summary.
-    pub(crate) is_in_summary: bool,
-}
-
-/// Display format of a metric's values.
-struct ValueFormat {
-    decimals: usize,
-    suffix: &'static str,
 }
 
 /// The category of a metric, which determines when the metric is available.
@@ -47,6 +42,8 @@ enum MetricCategory {
     Provisioning,
     /// Metrics of message delivery. They are unavailable in simulations.
     Messages,
+    /// Metrics that require an autoscaler that reports its forecasts.
+    Forecast,
 }
 
 pub(crate) const WAITING: Column = Column {
@@ -56,9 +53,8 @@ pub(crate) const WAITING: Column = Column {
     formula: "100 · Σ (c − k) Δt / Σ c Δt",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.waiting_percent),
-    format: ValueFormat { decimals: 1, suffix: "%" },
+    format: NumberFormat::percent(3),
     category: MetricCategory::General,
-    is_in_summary: true,
 };
 
 const SLO_MISSED: Column = Column {
@@ -68,9 +64,8 @@ const SLO_MISSED: Column = Column {
     formula: "100 / T · Σ [p99 > limit or c − k > c / 100] Δt",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.slo?.missed_percent),
-    format: ValueFormat { decimals: 1, suffix: "%" },
+    format: NumberFormat::percent(2),
     category: MetricCategory::General,
-    is_in_summary: true,
 };
 
 const MAX_CLIENTS_WITHIN_SLO: Column = Column {
@@ -80,21 +75,19 @@ const MAX_CLIENTS_WITHIN_SLO: Column = Column {
     formula: "maximum connections per node, over the samples that met the SLO",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.slo?.max_connections_within_slo.into()),
-    format: ValueFormat { decimals: 0, suffix: "" },
+    format: NumberFormat::COUNT,
     category: MetricCategory::General,
-    is_in_summary: false,
 };
 
 const UNDER_PROVISIONED: Column = Column {
-    heading: "under-provisioned",
+    heading: "under-provisioning time share",
     key: "underPercent",
-    meaning: "Under-provisioning timeshare: the share of time with fewer serving nodes than the demand",
+    meaning: "Share of time with fewer serving nodes than the demand",
     formula: "τU = 100 / T · Σ [s < d] Δt",
     source: SOURCE_SPEC,
     value: |summary| Some(summary.under_percent),
-    format: ValueFormat { decimals: 0, suffix: "%" },
+    format: NumberFormat::percent(2),
     category: MetricCategory::Provisioning,
-    is_in_summary: true,
 };
 
 const LONGEST_UNDER_PROVISIONED: Column = Column {
@@ -104,45 +97,41 @@ const LONGEST_UNDER_PROVISIONED: Column = Column {
     formula: "longest period with s < d",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.longest_under_seconds),
-    format: ValueFormat { decimals: 0, suffix: " s" },
+    format: NumberFormat::SECONDS,
     category: MetricCategory::Provisioning,
-    is_in_summary: true,
 };
 
 const MISSING: Column = Column {
-    heading: "node shortfall",
+    heading: "under-provisioning accuracy",
     key: "missingPercent",
-    meaning: "Under-provisioning accuracy: the mean shortfall of nodes, relative to the demand",
+    meaning: "Mean shortfall of nodes, relative to the demand",
     formula: "θU = 100 / T · Σ max(d − s, 0) / max(d, 1) · Δt",
     source: SOURCE_SPEC,
     value: |summary| Some(summary.missing_percent),
-    format: ValueFormat { decimals: 0, suffix: "%" },
+    format: NumberFormat::percent(2),
     category: MetricCategory::Provisioning,
-    is_in_summary: false,
 };
 
 const OVER_PROVISIONED: Column = Column {
-    heading: "over-provisioned",
+    heading: "over-provisioning time share",
     key: "overPercent",
-    meaning: "Over-provisioning timeshare: the share of time with more serving nodes than the demand",
+    meaning: "Share of time with more serving nodes than the demand",
     formula: "τO = 100 / T · Σ [s > d] Δt",
     source: SOURCE_SPEC,
     value: |summary| Some(summary.over_percent),
-    format: ValueFormat { decimals: 0, suffix: "%" },
+    format: NumberFormat::percent(2),
     category: MetricCategory::Provisioning,
-    is_in_summary: true,
 };
 
 const EXCESS: Column = Column {
-    heading: "node surplus",
+    heading: "over-provisioning accuracy",
     key: "excessPercent",
-    meaning: "Over-provisioning accuracy: the mean surplus of nodes, relative to the demand",
+    meaning: "Mean surplus of nodes, relative to the demand",
     formula: "θO = 100 / T · Σ max(s − d, 0) / max(d, 1) · Δt",
     source: SOURCE_SPEC,
     value: |summary| summary.excess_percent,
-    format: ValueFormat { decimals: 0, suffix: "%" },
+    format: NumberFormat::percent(2),
     category: MetricCategory::Provisioning,
-    is_in_summary: false,
 };
 
 const SPARE: Column = Column {
@@ -152,21 +141,19 @@ const SPARE: Column = Column {
     formula: "100 / T · Σ max(s − d, 0) / max(s, 1) · Δt",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.spare_percent),
-    format: ValueFormat { decimals: 0, suffix: "%" },
+    format: NumberFormat::percent(2),
     category: MetricCategory::Provisioning,
-    is_in_summary: false,
 };
 
 const LONGEST_IMBALANCE: Column = Column {
-    heading: "longest imbalance",
+    heading: "longest load imbalance",
     key: "longestUnevenSeconds",
     meaning: "Longest continuous period of load imbalance between the serving nodes",
     formula: "longest period with (Σ x)² / (s · Σ x²) < 0.95, where x is the connection count of each serving node",
     source: "Jain's fairness index (Jain, Chiu and Hawe)",
     value: |summary| Some(summary.longest_uneven_seconds),
-    format: ValueFormat { decimals: 0, suffix: " s" },
+    format: NumberFormat::SECONDS,
     category: MetricCategory::General,
-    is_in_summary: false,
 };
 
 pub(crate) const COST: Column = Column {
@@ -176,9 +163,8 @@ pub(crate) const COST: Column = Column {
     formula: "Σ r Δt / 60",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.node_minutes),
-    format: ValueFormat { decimals: 1, suffix: "" },
+    format: NumberFormat { decimals: 1, unit: "" },
     category: MetricCategory::General,
-    is_in_summary: true,
 };
 
 pub(crate) const COST_MULTIPLE: Column = Column {
@@ -188,9 +174,8 @@ pub(crate) const COST_MULTIPLE: Column = Column {
     formula: "Σ r Δt / Σ h Δt, where h is the maximum of d over a look-ahead of one node startup time, but at least the room's minimum size",
     source: SOURCE_PROJECT,
     value: |summary| summary.cost_multiple,
-    format: ValueFormat { decimals: 2, suffix: "" },
+    format: NumberFormat { decimals: 2, unit: "" },
     category: MetricCategory::Provisioning,
-    is_in_summary: true,
 };
 
 const ACTIONS: Column = Column {
@@ -200,21 +185,19 @@ const ACTIONS: Column = Column {
     formula: "Σ [the replica count differs from the previous sample]",
     source: SOURCE_PROJECT,
     value: |summary| summary.scaling_actions.map(f64::from),
-    format: ValueFormat { decimals: 0, suffix: "" },
+    format: NumberFormat::COUNT,
     category: MetricCategory::General,
-    is_in_summary: false,
 };
 
 pub(crate) const RECONNECTS: Column = Column {
     heading: "reconnects",
     key: "reconnectsPerClientHour",
-    meaning: "Reconnects per client and hour, caused by moving clients between nodes or by faults",
+    meaning: "Client moves: reconnects per client and hour, caused by scaling, rebalancing or faults",
     formula: "3600 · disconnects / Σ c Δt",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.reconnects_per_client_hour),
-    format: ValueFormat { decimals: 1, suffix: "/h" },
+    format: NumberFormat { decimals: 2, unit: "/h" },
     category: MetricCategory::General,
-    is_in_summary: true,
 };
 
 const P99: Column = Column {
@@ -224,12 +207,45 @@ const P99: Column = Column {
     formula: "median of the per-sample 99th percentiles, over the samples that contain messages",
     source: SOURCE_PROJECT,
     value: |summary| Some(summary.p99_ms),
-    format: ValueFormat { decimals: 1, suffix: " ms" },
+    format: NumberFormat { decimals: 1, unit: " ms" },
     category: MetricCategory::Messages,
-    is_in_summary: true,
 };
 
-pub(crate) const COLUMNS: [&Column; 15] = [
+const PEAK_NODES: Column = Column {
+    heading: "peak nodes",
+    key: "peakNodes",
+    meaning: "Highest number of running nodes",
+    formula: "max r",
+    source: SOURCE_PROJECT,
+    value: |summary| summary.peak_nodes.map(f64::from),
+    format: NumberFormat::COUNT,
+    category: MetricCategory::General,
+};
+
+const UTILISATION: Column = Column {
+    heading: "utilisation",
+    key: "utilisationPercent",
+    meaning: "Share of the running nodes' connection capacity that was in use",
+    formula: "100 · Σ k Δt / (maxConnections · Σ r Δt)",
+    source: SOURCE_PROJECT,
+    value: |summary| summary.utilisation_percent,
+    format: NumberFormat::percent(1),
+    category: MetricCategory::General,
+};
+
+const FORECAST_ERROR: Column = Column {
+    heading: "forecast error (WAPE)",
+    key: "forecastErrorPercent",
+    meaning: "Error of the autoscaler's forecasts of the number of clients, each measured at the end of its horizon",
+    formula: "100 · Σ |f − c| / Σ c, where f is the forecast that was made for the time of the sample",
+    source: "weighted absolute percentage error (WAPE)",
+    value: |summary| summary.forecast_error_percent,
+    format: NumberFormat::percent(2),
+    category: MetricCategory::Forecast,
+};
+
+/// All metrics, in the order of the columns of `summary.csv`. New metrics go at the end.
+pub(crate) const COLUMNS: [&Column; 18] = [
     &WAITING,
     &SLO_MISSED,
     &MAX_CLIENTS_WITHIN_SLO,
@@ -245,7 +261,61 @@ pub(crate) const COLUMNS: [&Column; 15] = [
     &ACTIONS,
     &RECONNECTS,
     &P99,
+    &PEAK_NODES,
+    &UTILISATION,
+    &FORECAST_ERROR,
 ];
+
+/// A set of metrics that are shown together, as a table with one row per arm.
+pub(crate) struct MetricTable {
+    pub(crate) title: &'static str,
+    columns: &'static [&'static Column],
+    /// Whether the table ends with the number of lost messages, if the runs were real.
+    has_lost_messages: bool,
+}
+
+/// The tables of the terminal summary. The report has them too.
+pub(crate) const SUMMARY_TABLES: [MetricTable; 2] = [
+    MetricTable {
+        title: "Service and cost",
+        columns: &[&WAITING, &SLO_MISSED, &COST, &COST_MULTIPLE, &RECONNECTS, &ACTIONS, &PEAK_NODES, &P99],
+        has_lost_messages: true,
+    },
+    MetricTable {
+        title: "Provisioning",
+        columns: &[
+            &UTILISATION,
+            &UNDER_PROVISIONED,
+            &LONGEST_UNDER_PROVISIONED,
+            &OVER_PROVISIONED,
+            &FORECAST_ERROR,
+        ],
+        has_lost_messages: false,
+    },
+];
+
+/// The metrics that only the report shows.
+pub(crate) const DETAIL_TABLE: MetricTable = MetricTable {
+    title: "Accuracy and balance",
+    columns: &[&MISSING, &EXCESS, &SPARE, &LONGEST_IMBALANCE, &MAX_CLIENTS_WITHIN_SLO],
+    has_lost_messages: false,
+};
+
+impl MetricTable {
+    /// Returns the columns that have a valid value for at least one run of the given experiments.
+    pub(crate) fn columns(&self, sources: &[&Results]) -> Vec<&'static Column> {
+        let has_value = |column: &&Column| {
+            sources
+                .iter()
+                .any(|results| results.runs.iter().any(|run| column.value_for(results, run).is_some()))
+        };
+        self.columns.iter().copied().filter(has_value).collect()
+    }
+
+    pub(crate) fn shows_lost_messages(&self, results: &Results) -> bool {
+        self.has_lost_messages && !results.is_simulated()
+    }
+}
 
 pub(crate) const LOST_MESSAGES_HEADING: &str = "lost messages";
 
@@ -266,11 +336,29 @@ impl Column {
     /// for that run.
     pub(crate) fn value_for(&self, results: &Results, run: &Run) -> Option<f64> {
         let is_known = match self.category {
-            MetricCategory::General => true,
+            MetricCategory::General | MetricCategory::Forecast => true,
             MetricCategory::Provisioning => !is_capacity_overstated(run),
-            MetricCategory::Messages => !results.is_simulated(),
+            // A latency of zero means that no message was acknowledged.
+            MetricCategory::Messages => !results.is_simulated() && run.summary.p99_ms > 0.0,
         };
         (self.value)(&run.summary).filter(|_| is_known)
+    }
+
+    /// Explains why a run in `results` can lack a value for this metric.
+    pub(crate) fn why_unavailable(&self, results: &Results) -> &'static str {
+        match self.category {
+            MetricCategory::General => "the results do not contain this metric",
+            MetricCategory::Provisioning => {
+                "the needed nodes are unknown, because maxConnections is too high"
+            }
+            MetricCategory::Messages if results.is_simulated() => {
+                "the simulation does not model messages: use `chatctl experiment run`, or remove the threshold"
+            }
+            MetricCategory::Messages => "no message was acknowledged",
+            MetricCategory::Forecast => {
+                "only an arm with an objective reports forecasts, and not in a cluster: set `arm` to such an arm"
+            }
+        }
     }
 
     /// Returns this metric's values for `runs` in ascending order. The list is empty if any run has no value.
@@ -285,28 +373,17 @@ impl Column {
         statistics::median(&self.sorted_values(results, runs))
     }
 
-    pub(crate) fn format_value(&self, value: f64) -> String {
-        // Well-tuned autoscalers differ by only 0.01% in waiting time, so show more digits for small values.
-        let is_small = self.key == WAITING.key && value != 0.0 && value.abs() < 1.0;
-        format!("{value:.*}{}", if is_small { 3 } else { self.format.decimals }, self.format.suffix)
-    }
-
-    pub(crate) fn format_signed(&self, value: f64) -> String {
-        let text = self.format_value(value.abs());
-        let is_nonzero = text.contains(|digit| ('1'..='9').contains(&digit));
-        format!("{}{text}", if value < 0.0 && is_nonzero { "−" } else { "+" })
-    }
-
     /// Formats the median of this metric over `runs`, or a dash if the median is unknown.
     pub(crate) fn format_median(&self, results: &Results, runs: &ArmRuns<'_>) -> String {
-        self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.format_value(median))
+        self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.format.value(median))
     }
 
     /// Formats the confidence interval of the median. Returns `None` if there is no interval or its bounds
-    /// are equal.
+    /// are equal after rounding.
     pub(crate) fn format_interval(&self, results: &Results, runs: &ArmRuns<'_>) -> Option<String> {
         let (lower, upper) = statistics::median_confidence_interval(&self.sorted_values(results, runs))?;
-        (lower < upper).then(|| format!("{} – {}", self.format_value(lower), self.format_value(upper)))
+        let [lower, upper] = [lower, upper].map(|bound| self.format.value(bound));
+        (lower != upper).then(|| format!("{lower} – {upper}"))
     }
 
     /// Returns the mean difference in this metric between `runs` and `base`, with its confidence interval.
@@ -321,7 +398,7 @@ impl Column {
     ) -> Option<statistics::Difference> {
         let pair_difference = |run: &&Run| {
             let partner = base.all.iter().find(|other| other.repeat == run.repeat)?;
-            Some(self.value_for(results, run)? - self.value_for(results, partner)?)
+            Some(statistics::difference(self.value_for(results, run)?, self.value_for(results, partner)?))
         };
         let differences: Vec<f64> = runs.all.iter().filter_map(pair_difference).collect();
         statistics::Difference::from_paired_differences(&differences)
@@ -335,14 +412,9 @@ impl Column {
         base: &ArmRuns<'_>,
         runs: &ArmRuns<'_>,
     ) -> String {
-        self.paired_difference(results, base, runs).map_or_else(
-            || "–".to_owned(),
-            |difference| {
-                let [mean, lower, upper] = [difference.mean, difference.lower, difference.upper]
-                    .map(|value| self.format_signed(value));
-                format!("{mean} ({lower} to {upper}){}", if difference.is_significant() { " *" } else { "" })
-            },
-        )
+        let difference = self.paired_difference(results, base, runs);
+        difference
+            .map_or_else(|| "–".to_owned(), |difference| self.format.confidence_interval(&difference, 0.0))
     }
 }
 

@@ -31,11 +31,11 @@ use operator::{
 
 use super::{
     cluster_room::{self, ClusterRoom, simplify_kube_error},
+    decisions, downsampling,
     environment::Environment,
     file::Experiment,
     limits, output,
-    pareto::ParetoFront,
-    results::{self, Results},
+    results::Results,
     run_all,
     scaling::Trial,
     table, thresholds,
@@ -131,7 +131,7 @@ impl InCluster {
         let experiment = Experiment::from_spec(self.experiment.clone(), resource.spec)?;
         limits::ensure_fits_cluster(&experiment)?;
         let mut results =
-            Results::new(&experiment, results::sampling_intervals(&experiment, experiment.run_count()));
+            Results::new(&experiment, downsampling::sampling_intervals(&experiment, experiment.run_count()));
         let interrupted = run_all(&experiment, self, &mut results).await;
         let report_location =
             format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
@@ -241,6 +241,7 @@ fn build_results_config_map(
         ensure!(was_downsampled, "the results are too large for a ConfigMap: use fewer arms or repeats");
         files = compressed_files(&results)?;
     }
+    results.notes.extend(decisions::incomplete_csv_warning(&results));
     Ok(ConfigMap {
         metadata: ObjectMeta {
             name: Some(names::experiment_results(&results.name)),
@@ -260,7 +261,7 @@ fn compressed_files(results: &Results) -> Result<BTreeMap<String, ByteString>> {
         compressed.write_all(text.as_bytes())?;
         Ok((format!("{name}.gz"), ByteString(compressed.finish()?)))
     };
-    output::render_files(results, &ParetoFront::from_results(results))?.into_iter().map(compress).collect()
+    output::render_files(results)?.into_iter().map(compress).collect()
 }
 
 #[cfg(test)]
@@ -287,5 +288,18 @@ mod tests {
             "{} of {full_size}",
             size(full_size / 3)
         );
+    }
+
+    #[test]
+    fn a_config_map_says_when_it_omits_decisions() {
+        let load = "{start: 900, stages: [{duration: 5m, target: 900}], visits: {stay: 1s}}";
+        let results = simulated(&experiment(10, load, "[{name: ideal, hindsight: {lead: 1s}}]"));
+        let build =
+            |max_bytes| build_results_config_map(&results, &OwnerReference::default(), max_bytes).unwrap();
+        let has_warning = |map: &ConfigMap| map.data.as_ref().unwrap()["summary.txt"].contains("lists only");
+        let complete = build(usize::MAX);
+        let files = complete.binary_data.as_ref().unwrap();
+        assert!(files.contains_key("decisions.csv.gz") && !has_warning(&complete));
+        assert!(has_warning(&build(files.values().map(|file| file.0.len()).sum::<usize>() * 2 / 3)));
     }
 }

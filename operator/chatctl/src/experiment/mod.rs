@@ -10,19 +10,26 @@
 //!   the capacity of one node.
 //! - Simulation: `simulation.rs` simulates runs, and `simulation_check.rs` validates the simulation against
 //!   real runs. The models are in the `elasticity` crate.
-//! - Analysis: `results.rs`, `columns.rs`, `pareto.rs`, `warnings.rs` and `thresholds.rs`.
-//! - Output: `table.rs` (terminal), `charts.rs` (SVG), `report.rs` (HTML) and `output.rs` (files).
+//! - Analysis: `results.rs`, `downsampling.rs`, `columns.rs`, `pareto.rs`, `warnings.rs` and `thresholds.rs`.
+//! - Output: `table.rs` (terminal), `charts.rs` (SVG), `report.rs` (HTML), `decisions.rs` and `output.rs`
+//!   (files). They share `number_format.rs`, `calendar.rs` and `escape.rs`.
 
 mod admin;
 mod arm;
+mod calendar;
 mod calibrate;
 mod charts;
+mod cluster_decisions;
+mod cluster_hpa;
 mod cluster_room;
 mod columns;
 #[cfg(test)]
 mod compatibility_tests;
 mod cpu_limit;
+mod decisions;
+mod downsampling;
 mod environment;
+mod escape;
 mod file;
 mod host;
 mod hpa_config;
@@ -33,6 +40,7 @@ mod local_log;
 mod local_node;
 mod local_room;
 mod manifest;
+mod number_format;
 mod output;
 mod pareto;
 mod policy_process;
@@ -125,7 +133,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
         eprintln!("{warning}");
     }
 
-    let mut results = Results::new(&experiment, results::sampling_intervals(&experiment, runs));
+    let mut results = Results::new(&experiment, downsampling::sampling_intervals(&experiment, runs));
     let is_interrupted = run_all(&experiment, &host, &mut results).await?;
     report_outcome(&results, &options.out, is_interrupted)
 }
@@ -136,7 +144,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
 /// - the experiment was interrupted
 /// - an arm (configuration under test) failed
 /// - message delivery could not be verified
-/// - a metric crossed its threshold
+/// - a threshold was not met
 fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {
@@ -163,7 +171,7 @@ async fn run_all(
     environment: &impl Environment,
     results: &mut Results,
 ) -> Result<bool> {
-    let intervals = results::sampling_intervals(experiment, experiment.run_count());
+    let intervals = downsampling::sampling_intervals(experiment, experiment.run_count());
     let mut signals = ShutdownSignals::listen()?;
     for repeat in 1..=experiment.spec.repeats {
         let demand = &experiment.load.demand(experiment.seed(repeat));
@@ -226,7 +234,10 @@ pub(crate) fn compare(before: &Path, after: &Path) -> Result<()> {
 
 pub(crate) fn regenerate_report(directory: &Path) -> Result<()> {
     let results = Results::read(directory)?;
-    output::regenerate(&results, directory)?;
+    let warning = output::regenerate(&results, directory)?;
     println!("{}", table::summary(&results));
+    if let Some(warning) = warning {
+        eprintln!("{warning}");
+    }
     Ok(())
 }

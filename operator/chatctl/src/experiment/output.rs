@@ -4,14 +4,16 @@ use std::{fmt::Write as _, fs, path::Path};
 
 use anstream::eprintln;
 use anyhow::{Context, Result, bail};
-use elasticity::sample::Totals;
+use elasticity::{interval::IntervalStats, sample::Totals};
 
 use super::{
-    charts,
+    charts::{self, Charts},
     columns::Column,
+    decisions,
+    escape::quote_csv_field,
     pareto::ParetoFront,
     report,
-    results::{self, Results},
+    results::{self, Results, Run},
 };
 
 const SAMPLES_FILE: &str = "samples.csv";
@@ -60,7 +62,7 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
     let mut names = (1..).map(|number| directory.join(format!("earlier-{number}")));
     let Some(earlier) = names.find(|name| !name.exists()) else { return Ok(()) };
     create_directory(&earlier)?;
-    for name in [SAMPLES_FILE, SUMMARY_FILE, CHARTS_DIRECTORY, report::FILE, results::FILE] {
+    for name in [SAMPLES_FILE, SUMMARY_FILE, decisions::FILE, CHARTS_DIRECTORY, report::FILE, results::FILE] {
         let file = directory.join(name);
         if file.exists() {
             fs::rename(&file, earlier.join(name))
@@ -73,42 +75,60 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
 
 /// Returns the name and contents of each result file. Chart files are omitted, since the report embeds the
 /// charts.
-pub(crate) fn render_files(
+pub(crate) fn render_files(results: &Results) -> Result<[(&'static str, String); 5]> {
+    let front = ParetoFront::from_results(results);
+    render_files_with_charts(results, &front, &Charts::render(results, &front)?)
+}
+
+fn render_files_with_charts(
     results: &Results,
     front: &ParetoFront<'_>,
-) -> Result<[(&'static str, String); 4]> {
+    charts: &Charts<'_>,
+) -> Result<[(&'static str, String); 5]> {
+    let warning = decisions::incomplete_csv_warning(results);
     Ok([
         (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
         (SAMPLES_FILE, samples_csv(results)),
         (SUMMARY_FILE, summary_csv(results)),
-        (report::FILE, report::html(results, front)),
+        (decisions::FILE, decisions::csv(results)),
+        (report::FILE, report::html(results, front, charts, warning.as_deref())),
     ])
 }
 
 /// Writes all result files and charts to the directory `out`.
 pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
     let front = ParetoFront::from_results(results);
-    for (name, text) in render_files(results, &front)? {
+    let charts = Charts::render(results, &front)?;
+    for (name, text) in render_files_with_charts(results, &front, &charts)? {
         write_atomically(&out.join(name), &text)?;
     }
-    write_charts(results, &front, out)
+    write_charts(&charts, out)
 }
 
 /// Regenerates the report, the charts and the CSV files from the results that were read from `out`.
 ///
-/// An existing `samples.csv` is kept, because for long runs it has more samples than `results.json`.
-pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<()> {
+/// An existing `samples.csv` or `decisions.csv` is kept, because for long runs it has more rows than
+/// `results.json`. Returns a warning if `decisions.csv` was missing and could only be restored in part.
+pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<Option<String>> {
     let samples_file = out.join(SAMPLES_FILE);
     if !samples_file.exists() {
         write_atomically(&samples_file, &samples_csv(results))?;
     }
+    let decisions_file = out.join(decisions::FILE);
+    let mut warning = None;
+    if !decisions_file.exists() && results.runs.iter().any(|run| run.decision_count.is_some()) {
+        write_atomically(&decisions_file, &decisions::csv(results))?;
+        warning = decisions::incomplete_csv_warning(results);
+    }
     let front = ParetoFront::from_results(results);
+    let charts = Charts::render(results, &front)?;
     write_atomically(&out.join(SUMMARY_FILE), &summary_csv(results))?;
-    write_atomically(&out.join(report::FILE), &report::html(results, &front))?;
-    write_charts(results, &front, out)
+    write_atomically(&out.join(report::FILE), &report::html(results, &front, &charts, warning.as_deref()))?;
+    write_charts(&charts, out)?;
+    Ok(warning)
 }
 
-fn write_charts(results: &Results, front: &ParetoFront<'_>, out: &Path) -> Result<()> {
+fn write_charts(charts: &Charts<'_>, out: &Path) -> Result<()> {
     let directory = out.join(CHARTS_DIRECTORY);
     create_directory(&directory)?;
     // Delete previously generated charts, so that charts of removed arms are not mistaken for current ones.
@@ -118,9 +138,8 @@ fn write_charts(results: &Results, front: &ParetoFront<'_>, out: &Path) -> Resul
             fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
         }
     }
-    let arm_charts = charts::arm_charts(results, front).into_iter().flat_map(|arm| arm.charts);
-    for chart in charts::pareto_chart(front).into_iter().chain(arm_charts) {
-        write_atomically(&directory.join(chart.file), &chart.svg)?;
+    for chart in charts.iter() {
+        write_atomically(&directory.join(&chart.file), &chart.svg)?;
     }
     Ok(())
 }
@@ -132,24 +151,40 @@ fn write_atomically(file: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("cannot write {}", file.display()))
 }
 
-fn quote_csv_field(text: &str) -> String {
-    format!("\"{}\"", text.replace('"', "\"\""))
-}
-
+/// Renders `samples.csv`. If samples were merged, each row also has the extremes of its interval.
 fn samples_csv(results: &Results) -> String {
+    let all_rows: Vec<_> = results.runs.iter().map(Run::rows).collect();
+    let is_downsampled = all_rows.iter().any(|(_, stats)| !stats.is_empty());
     let mut text =
-        "arm,repeat,seconds,clients,connected,needed,serving,running,p50_ms,p99_ms,clients_cpu\n".to_owned();
-    for run in &results.runs {
+        "arm,repeat,seconds,clients,connected,needed,serving,running,p50_ms,p99_ms,clients_cpu".to_owned();
+    if is_downsampled {
+        text += ",min_clients,max_clients,min_serving,max_serving,max_running";
+    }
+    text.push('\n');
+    for (run, (rows, row_stats)) in results.runs.iter().zip(all_rows) {
         let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
-        for totals in run.csv_rows.iter().chain(run.totals().filter(|_| run.csv_rows.is_empty())) {
+        for (index, totals) in rows.into_iter().enumerate() {
             let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } =
                 totals;
             let needed = totals.needed_nodes(run.capacity);
-            writeln!(
+            write!(
                 text,
                 "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms:.2},{p99_ms:.2},{clients_cpu:.2}"
             )
             .expect(INFALLIBLE_WRITE);
+            if is_downsampled {
+                let IntervalStats { clients, serving, max_running, .. } = row_stats
+                    .get(index)
+                    .copied()
+                    .unwrap_or_else(|| IntervalStats::of_sample(*seconds, totals));
+                write!(
+                    text,
+                    ",{},{},{},{},{max_running}",
+                    clients.min, clients.max, serving.min, serving.max
+                )
+                .expect(INFALLIBLE_WRITE);
+            }
+            text.push('\n');
         }
     }
     text
@@ -171,3 +206,6 @@ fn summary_csv(results: &Results) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::{
     arm::{Arm, Scaler},
     columns::{COST, WAITING},
+    number_format::NumberFormat,
     results::{ArmRuns, Results},
     sweep,
 };
@@ -137,7 +138,12 @@ impl<'a> ParetoFront<'a> {
         cheapest
     }
 
-    /// Selects up to `MAX_HIGHLIGHTED_ARMS` experiment arms to show in the terminal summary and the charts.
+    /// Selects the experiment arms to show in the terminal summary and the charts.
+    pub(crate) fn points_to_display(&self) -> Vec<&Point<'a>> {
+        self.best_points(MAX_HIGHLIGHTED_ARMS)
+    }
+
+    /// Selects up to `count` experiment arms.
     ///
     /// Arms are compared in groups, one for each parameter sweep or autoscaler type. In order of priority,
     /// this selects:
@@ -148,7 +154,7 @@ impl<'a> ParetoFront<'a> {
     ///
     /// Ties go to the arm whose waiting time is closest to `max_waiting_percent`. The result is in the order
     /// of the manifest.
-    pub(crate) fn points_to_display(&self) -> Vec<&Point<'a>> {
+    pub(crate) fn best_points(&self, count: usize) -> Vec<&Point<'a>> {
         let cheapest = self.cheapest_per_group();
         let rank = |point: &Point<'_>| {
             let is_alone = self.points.iter().filter(|other| other.group == point.group).count() == 1;
@@ -159,7 +165,7 @@ impl<'a> ParetoFront<'a> {
         let mut ranked: Vec<_> =
             self.points.iter().enumerate().map(|(index, point)| (rank(point), index)).collect();
         ranked.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
-        ranked.truncate(MAX_HIGHLIGHTED_ARMS);
+        ranked.truncate(count);
         ranked.sort_by_key(|(_, index)| *index);
         ranked.into_iter().map(|(_, index)| &self.points[index]).collect()
     }
@@ -179,7 +185,7 @@ impl<'a> ParetoFront<'a> {
                 format!(
                     " The closest is {}, with {}.",
                     point.runs.arm.name,
-                    WAITING.format_value(point.waiting)
+                    WAITING.format.value_beside_limit(point.waiting, objective)
                 )
             });
             let sentence = format!(
@@ -195,9 +201,9 @@ impl<'a> ParetoFront<'a> {
                 0 => format!("The cheapest arm with at most {objective}% waiting is {name}."),
                 _ if !has_alternatives => return None,
                 _ => {
-                    let extra_percent = 100.0 * (point.cost / cheapest[0].cost - 1.0);
+                    let extra = NumberFormat::percent(1).value(100.0 * (point.cost / cheapest[0].cost - 1.0));
                     format!(
-                        "In the group {:?}, the cheapest arm that meets the objective is {name}, which costs {extra_percent:.1}% more.",
+                        "In the group {:?}, the cheapest arm that meets the objective is {name}, which costs {extra} more.",
                         point.group
                     )
                 }

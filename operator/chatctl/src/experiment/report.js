@@ -6,16 +6,8 @@ const save = (url, name) => {
   link.click();
 };
 
-// The chart by itself, with the styles of the page.
 const standalone = (chart) => {
-  const copy = chart.cloneNode(true);
-  const { width, height } = chart.viewBox.baseVal;
-  copy.setAttribute("xmlns", "http://www.w3.org/2000/svg");
-  copy.setAttribute("width", width);
-  copy.setAttribute("height", height);
-  copy.setAttribute("style", "background:#fff");
-  copy.prepend(document.querySelector("style").cloneNode(true));
-  const text = new XMLSerializer().serializeToString(copy);
+  const text = new XMLSerializer().serializeToString(chart);
   return `data:image/svg+xml;charset=utf-8,${encodeURIComponent(text)}`;
 };
 

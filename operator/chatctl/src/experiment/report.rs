@@ -3,8 +3,13 @@
 use operator::api::InitialState;
 
 use super::{
-    charts::{self, ArmCharts, escape_html},
-    columns::{Column, FORMULA_LEGEND, LOST_MESSAGES_HEADING, format_lost_messages},
+    charts::{ArmCharts, Charts},
+    columns::{
+        Column, DETAIL_TABLE, FORMULA_LEGEND, LOST_MESSAGES_HEADING, MetricTable, SUMMARY_TABLES,
+        format_lost_messages,
+    },
+    decisions::{self, DecisionTable},
+    escape::escape_html,
     pareto::{ParetoFront, Recommendation},
     results::{Results, Run},
     run_conditions::RunConditions,
@@ -17,7 +22,13 @@ pub(crate) const FILE: &str = "report.html";
 const STYLE: &str = include_str!("report.css");
 const SCRIPT: &str = include_str!("report.js");
 
-pub(crate) fn html(results: &Results, front: &ParetoFront<'_>) -> String {
+/// Renders the report. `file_warning` describes a problem with the files that accompany the report.
+pub(crate) fn html(
+    results: &Results,
+    front: &ParetoFront<'_>,
+    charts: &Charts<'_>,
+    file_warning: Option<&str>,
+) -> String {
     let name = escape_html(&results.name);
     let mut text = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
@@ -33,9 +44,11 @@ pub(crate) fn html(results: &Results, front: &ParetoFront<'_>) -> String {
         warnings::run_warnings(results)
             .iter()
             .chain(&threshold_failure)
+            .map(String::as_str)
+            .chain(file_warning)
             .map(|warning| format!("<p><b>{}</b></p>\n", escape_html(warning))),
     );
-    text.extend(charts::pareto_chart(front).map(|chart| chart.svg));
+    text.extend(charts.pareto.iter().map(|chart| &*chart.svg));
     for Recommendation { sentence, yaml } in front.recommendations() {
         text += &paragraph(&sentence);
         text.extend(yaml.map(|yaml| format!("<pre>{}</pre>\n", escape_html(&yaml))));
@@ -51,17 +64,50 @@ pub(crate) fn html(results: &Results, front: &ParetoFront<'_>) -> String {
             render_table("", rows)
         );
     }
-    let charted = charts::arm_charts(results, front);
-    let charted_arms = if charted.len() < front.points.len() { "the best arms" } else { "each arm" };
-    text += &format!(
-        "<h2>Time series</h2>\n<p>The charts show the first run of {charted_arms}. Vertical red lines mark injected faults. \
-         Long runs are downsampled to the worst second of each interval. The data is in samples.csv.</p>\n"
-    );
-    for ArmCharts { arm_name, charts } in charted {
-        text += &format!("<h3>{}</h3>\n", escape_html(arm_name));
-        text.extend(charts.into_iter().map(|chart| chart.svg));
-    }
+    text += &time_series_sections(results, front, charts);
     text + &definitions_section(results) + &format!("<script>{SCRIPT}</script>\n</html>\n")
+}
+
+/// Renders the charts that overlay the arms, and then the charts and the scaling decisions of each arm.
+fn time_series_sections(results: &Results, front: &ParetoFront<'_>, charts: &Charts<'_>) -> String {
+    let scope = |shown: usize| match front.points.len() {
+        total if shown < total => {
+            format!("The charts show the first run of the best {shown} of the {total} arms.")
+        }
+        _ => "The charts show the first run of each arm.".to_owned(),
+    };
+    let mut text = String::new();
+    if !charts.overlays.is_empty() {
+        text += "<h2>Arms over time</h2>\n";
+        text += &paragraph(&scope(charts.overlaid_arm_count));
+        text.extend(charts.overlays.iter().map(|chart| &*chart.svg));
+    }
+    let data = if results.has_interval_stats() {
+        "The data is in samples.csv and decisions.csv."
+    } else {
+        "These results are from an older version, which kept only the worst second of each interval of a long run. \
+         Peaks of nodes may be missing. The data is in samples.csv."
+    };
+    text += "<h2>Time series and scaling decisions</h2>\n";
+    text += &paragraph(&format!("{} {data}", scope(charts.arms.len())));
+    for ArmCharts { run, charts } in &charts.arms {
+        text += &format!("<h3>{}</h3>\n", escape_html(&run.arm));
+        text.extend(charts.iter().map(|chart| &*chart.svg));
+        text.extend(decisions::table(run, results.calendar).map(decisions_section));
+    }
+    text
+}
+
+fn decisions_section(DecisionTable { caption, rows }: DecisionTable) -> String {
+    if rows.len() == 1 {
+        return paragraph(&caption);
+    }
+    let rows = rows.into_iter().map(|row| row.iter().map(|cell| escape_html(cell)).collect());
+    format!(
+        "<details><summary>{}</summary>\n{}</details>\n",
+        escape_html(&caption),
+        render_table("decisions", rows)
+    )
 }
 
 fn paragraph(text: &str) -> String {
@@ -86,19 +132,34 @@ fn headings(columns: &[&Column]) -> Vec<String> {
 }
 
 fn metrics_section(results: &Results, front: &ParetoFront<'_>) -> String {
-    let columns: Vec<&Column> = Column::available(results).collect();
+    let tables =
+        SUMMARY_TABLES.iter().chain([&DETAIL_TABLE]).map(|table| metric_table(table, results, front));
+    format!("<h2>Metrics</h2>\n{}", tables.collect::<String>())
+}
+
+fn metric_table(table: &MetricTable, results: &Results, front: &ParetoFront<'_>) -> String {
+    let columns = table.columns(&[results]);
+    if columns.is_empty() {
+        return String::new();
+    }
+    let has_lost_messages = table.shows_lost_messages(results);
     let rows = front.points.iter().map(|point| {
         let cell = |column: &&Column| {
             let interval = column
                 .format_interval(results, &point.runs)
-                .map(|interval| format!("<br><small>{interval}</small>"));
-            column.format_median(results, &point.runs) + &interval.unwrap_or_default()
+                .map(|interval| format!("<br><small>{}</small>", escape_html(&interval)));
+            escape_html(&column.format_median(results, &point.runs)) + &interval.unwrap_or_default()
         };
-        let cells = columns.iter().map(cell).chain([format_lost_messages(results, &point.runs)]);
-        [escape_html(&point.runs.arm.name)].into_iter().chain(cells).collect()
+        let lost_messages = has_lost_messages.then(|| format_lost_messages(results, &point.runs));
+        [escape_html(&point.runs.arm.name)]
+            .into_iter()
+            .chain(columns.iter().map(cell))
+            .chain(lost_messages)
+            .collect()
     });
-    let headings = [headings(&columns), vec![LOST_MESSAGES_HEADING.to_owned()]].concat();
-    format!("<h2>Metrics</h2>\n{}", render_table("", [headings].into_iter().chain(rows)))
+    let mut headings = headings(&columns);
+    headings.extend(has_lost_messages.then(|| LOST_MESSAGES_HEADING.to_owned()));
+    format!("<h3>{}</h3>\n{}", table.title, render_table("", [headings].into_iter().chain(rows)))
 }
 
 fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
@@ -106,23 +167,28 @@ fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
     if others.is_empty() || base.runs.all.len() < 2 {
         return String::new();
     }
-    let is_known = |column: &&Column| column.is_in_summary && column.median(results, &base.runs).is_some();
-    let columns: Vec<&Column> = Column::available(results).filter(is_known).collect();
-    let rows = others.iter().map(|point| {
-        let cell = |column: &&Column| match column.format_difference(results, &base.runs, &point.runs) {
-            text if text.contains(" (") => text.replacen(" (", "<br><small>(", 1) + "</small>",
-            text => text,
-        };
-        [escape_html(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
-    });
+    let render = |table: &MetricTable| {
+        let mut columns = table.columns(&[results]);
+        columns.retain(|column| column.median(results, &base.runs).is_some());
+        let rows = others.iter().map(|point| {
+            let cell = |column: &&Column| match column.format_difference(results, &base.runs, &point.runs) {
+                text if text.contains(" (") => text.replacen(" (", "<br><small>(", 1) + "</small>",
+                text => text,
+            };
+            [escape_html(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
+        });
+        format!(
+            "<h3>{}</h3>\n{}",
+            table.title,
+            render_table("", [headings(&columns)].into_iter().chain(rows))
+        )
+    };
     let explanation = paragraph(&format!(
-        "The table shows each arm minus the baseline arm, {}. {DIFFERENCES_LEGEND}",
+        "The tables show each arm minus the baseline arm, {}. {DIFFERENCES_LEGEND}",
         base.runs.arm.name
     ));
-    format!(
-        "<h2>Differences from the baseline</h2>\n{explanation}{}",
-        render_table("", [headings(&columns)].into_iter().chain(rows))
-    )
+    let tables: String = SUMMARY_TABLES.iter().map(render).collect();
+    format!("<h2>Differences from the baseline</h2>\n{explanation}{tables}")
 }
 
 fn definitions_section(results: &Results) -> String {
@@ -147,10 +213,10 @@ fn describe_method(results: &Results) -> String {
     let statistics = match repeats {
         ..=1 => "Each arm ran once.".to_owned(),
         2..6 => format!(
-            "Each arm ran {repeats} times. The table shows the median of each metric, with the minimum and maximum below it."
+            "Each arm ran {repeats} times. The tables show the median of each metric, with the minimum and maximum below it."
         ),
         _ => format!(
-            "Each arm ran {repeats} times. The table shows the median of each metric, with its 95% confidence interval \
+            "Each arm ran {repeats} times. The tables show the median of each metric, with its 95% confidence interval \
              (sign test) below it."
         ),
     };
@@ -209,9 +275,9 @@ fn describe_environment(results: &Results) -> Vec<String> {
             programs.push(program);
         }
     }
-    let samples = || results.runs.iter().flat_map(Run::totals);
-    let clients = samples().map(|sample| sample.clients).max().unwrap_or_default();
-    let connected = samples().map(|sample| sample.connected).max().unwrap_or_default();
+    let intervals = || results.runs.iter().flat_map(Run::interval_stats);
+    let clients = intervals().map(|stats| stats.clients.max).fold(0.0, f64::max);
+    let connected = intervals().map(|stats| stats.max_connected).max().unwrap_or_default();
     let format_max = |value: fn(&RunConditions) -> Option<f64>| {
         let max = all().filter_map(value).reduce(f64::max);
         max.map_or_else(|| "unknown".to_owned(), |percent| format!("up to {percent:.0}%"))
@@ -244,8 +310,9 @@ pub(crate) mod tests {
         Results { simulated_start_seconds: None, ..results }
     }
 
-    fn render(results: &Results) -> String {
-        html(results, &ParetoFront::from_results(results))
+    pub(crate) fn render(results: &Results) -> String {
+        let front = ParetoFront::from_results(results);
+        html(results, &front, &Charts::render(results, &front).unwrap(), None)
     }
 
     #[test]
@@ -274,10 +341,16 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn report_defines_every_metric() {
-        let html = render(&overloaded_room_results("one"));
-        for column in COLUMNS.iter().filter(|column| !column.key.starts_with("slo.")) {
-            assert!(html.contains(column.key), "{}", column.key);
+    fn report_shows_and_defines_every_metric() {
+        let mut results = overloaded_room_results("one");
+        let summary = &mut results.runs[0].summary;
+        summary.slo = Some(Default::default());
+        summary.forecast_error_percent = Some(1.0);
+        summary.p99_ms = 1.0;
+        let html = render(&results);
+        for column in COLUMNS {
+            let is_in_a_table = html.contains(&format!(">{}</span>", column.heading));
+            assert!(is_in_a_table && html.contains(column.key), "{}", column.key);
         }
         assert!(html.contains("θO") && html.contains("SPEC"));
     }

@@ -1,19 +1,22 @@
 //! The results of an experiment, as stored in `results.json`.
 
-use std::{fs, num::NonZero, path::Path};
+use std::{fs, num::NonZero, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
 use elasticity::{
+    decision::ScalingDecision,
+    interval::IntervalStats,
     metrics::Summary,
     recorder::{Intervals, Recorder, Recording},
     sample::{Sample, Totals},
+    window::{TimeWindow, WindowSummary},
 };
 use operator::api::{ChatExperimentSpec, InitialState};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    file::Experiment, run_conditions::RunConditions, scaling::Trial, settings_warnings,
-    simulation_check::SimulationCheck,
+    calendar::Calendar, downsampling, file::Experiment, run_conditions::RunConditions, scaling::Trial,
+    settings_warnings, simulation_check::SimulationCheck, thresholds,
 };
 
 pub(crate) const FILE: &str = "results.json";
@@ -23,15 +26,6 @@ const RECOVERY_WINDOW_SECONDS: f64 = 10.0;
 /// Minimum fraction of clients that must be connected for a room to count as recovered. Clients beyond the
 /// capacity of the serving nodes are not counted.
 const MIN_CONNECTED_FRACTION: f64 = 0.9;
-/// Maximum number of samples stored per run in `results.json`. Summary metrics are computed before
-/// downsampling.
-const MAX_SAMPLES_PER_RUN: usize = 1_000;
-const TOTAL_SAMPLE_BUDGET: usize = 40_000;
-const MIN_SAMPLES_PER_RUN: usize = 20;
-/// Maximum number of rows in `samples.csv` at one row per second (about 23 days). Longer experiments are
-/// downsampled to `DOWNSAMPLED_ROWS` rows.
-const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
-const DOWNSAMPLED_ROWS: usize = 200_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -42,6 +36,9 @@ pub(crate) struct Results {
     pub(crate) experiment: ChatExperimentSpec,
     #[serde(default = "default_initial_state")]
     pub(crate) begin: InitialState,
+    /// The dates of the load. `None` if the load has no dates, and in older result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) calendar: Option<Calendar>,
     /// Default startup time of a simulated chat node, in seconds. `None` if the runs were not simulated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) simulated_start_seconds: Option<f64>,
@@ -73,7 +70,7 @@ pub(crate) struct FailedRun {
 }
 
 /// The results of one run of an experiment arm.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Run {
     pub(crate) arm: String,
@@ -86,6 +83,9 @@ pub(crate) struct Run {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) conditions: Option<RunConditions>,
     pub(crate) summary: Summary,
+    /// The metrics within the time windows of the experiment's thresholds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) windows: Vec<WindowSummary>,
     /// Descriptions of the messages that were lost, duplicated or reordered.
     pub(crate) violations: Vec<String>,
     /// Number of channels that could not be checked for lost messages because their history was unreadable.
@@ -94,12 +94,26 @@ pub(crate) struct Run {
     /// Measured startup time of each new node, in seconds. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_seconds: Option<Vec<f64>>,
+    /// Total number of scaling decisions. `None` in older result files, which have no decisions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) decision_count: Option<usize>,
+    /// The earliest scaling decisions, as many as fit into `results.json`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) decisions: Vec<ScalingDecision>,
+    /// The remaining scaling decisions, which appear only in `decisions.csv`.
+    ///
+    /// Empty if the run was loaded from `results.json`.
+    #[serde(skip)]
+    pub(crate) later_decisions: Vec<ScalingDecision>,
     pub(crate) samples: Vec<Sample>,
     /// Rows of `samples.csv` for this run. They can have a finer time resolution than `samples`.
     ///
     /// Empty if the run was loaded from `results.json`.
     #[serde(skip)]
     pub(crate) csv_rows: Vec<Totals>,
+    /// The statistics of each CSV row's interval. Empty if the rows are not downsampled.
+    #[serde(skip)]
+    pub(crate) csv_row_stats: Vec<IntervalStats>,
 }
 
 /// An experiment arm together with all of its completed runs.
@@ -108,22 +122,21 @@ pub(crate) struct ArmRuns<'a> {
     pub(crate) all: Vec<&'a Run>,
 }
 
-/// Returns the downsampling intervals, in seconds, that keep the result files of `run_count` runs within
-/// their size limits.
-pub(crate) fn sampling_intervals(experiment: &Experiment, run_count: usize) -> Intervals {
-    let seconds = experiment.load.curve.duration().as_secs_f64().ceil() as usize;
-    let samples = (TOTAL_SAMPLE_BUDGET / run_count).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN);
-    let rows = if seconds * run_count <= MAX_FULL_RESOLUTION_ROWS {
-        1
-    } else {
-        (seconds * run_count).div_ceil(DOWNSAMPLED_ROWS)
-    };
-    Intervals { samples: seconds.div_ceil(samples), rows }
-}
-
 impl Trial<'_> {
     pub(crate) fn recorder(&self, intervals: Intervals) -> Recorder {
-        Recorder::new(self.metrics_config(), intervals)
+        let mut recorder = Recorder::new(self.metrics_config(), intervals);
+        let windows = thresholds::windows(&self.experiment.spec);
+        if windows.is_empty() {
+            return recorder;
+        }
+        let ideal = self.ideal_autoscaler();
+        for window in windows {
+            let seconds = window.from_seconds..window.to_seconds.unwrap_or(self.demand.seconds.len() as u64);
+            let replicas =
+                seconds.clone().map(|second| f64::from(ideal.replicas(Duration::from_secs(second))));
+            recorder.add_window(window, replicas.sum::<f64>() / seconds.count().max(1) as f64);
+        }
+        recorder
     }
 }
 
@@ -133,7 +146,7 @@ impl Results {
             [experiment.load.notes.clone(), settings_warnings::settings_warnings(experiment)].concat();
         if intervals.rows > 1 {
             notes.push(format!(
-                "samples.csv is downsampled to the worst second of every {} s. The metrics still use every second. For full resolution, use fewer or shorter runs.",
+                "samples.csv is downsampled to the worst second and the extremes of every {} s. The metrics still use every second. For full resolution, use fewer or shorter runs.",
                 intervals.rows
             ));
         }
@@ -142,6 +155,7 @@ impl Results {
             name: experiment.name.clone(),
             experiment: experiment.spec.clone(),
             begin: experiment.initial_state(),
+            calendar: Calendar::of(experiment),
             simulated_start_seconds: None,
             check: None,
             cores: std::thread::available_parallelism().map_or(0, NonZero::get),
@@ -171,6 +185,12 @@ impl Results {
         self.simulated_start_seconds.is_some()
     }
 
+    /// Returns whether merged samples have the statistics of their intervals. Older versions stored neither
+    /// these statistics nor the peak number of nodes.
+    pub(crate) fn has_interval_stats(&self) -> bool {
+        self.runs.iter().all(|run| run.summary.peak_nodes.is_some())
+    }
+
     /// Groups the runs by experiment arm, in the order of the manifest. Arms without runs are omitted.
     pub(crate) fn by_arm(&self) -> Vec<ArmRuns<'_>> {
         let arms = self.experiment.arms.iter();
@@ -197,35 +217,14 @@ impl Results {
         let all: Vec<String> = [violations, unread, failed].into_iter().flatten().collect();
         (!all.is_empty()).then(|| all.join("; "))
     }
-
-    /// Halves the time resolution of each run, keeping the worse sample of each pair.
-    ///
-    /// Returns `false` if no run had more than one sample left.
-    pub(crate) fn downsample(&mut self) -> bool {
-        let mut had_multiple_samples = false;
-        for run in &mut self.runs {
-            had_multiple_samples |= run.samples.len() > 1;
-            if run.csv_rows.len() > run.samples.len() {
-                run.csv_rows = worse_of_each_pair(&run.csv_rows, |row| row);
-            } else {
-                run.samples = worse_of_each_pair(&run.samples, |sample| &sample.totals);
-                run.csv_rows = Vec::new();
-            }
-        }
-        had_multiple_samples
-    }
-}
-
-fn worse_of_each_pair<T: Clone>(all: &[T], totals: fn(&T) -> &Totals) -> Vec<T> {
-    let worse = |pair: &[T]| match pair {
-        [first, second] if totals(second).is_worse_than(totals(first)) => second.clone(),
-        _ => pair[0].clone(),
-    };
-    all.chunks(2).map(worse).collect()
 }
 
 impl Run {
     pub(crate) fn new(trial: &Trial<'_>, recording: Recording) -> Self {
+        let mut decisions = recording.decisions;
+        let stored_count = decisions.len().min(downsampling::max_stored_decisions(trial.experiment));
+        let later_decisions = decisions.split_off(stored_count);
+        decisions.shrink_to_fit();
         Self {
             arm: trial.arm.name.clone(),
             repeat: trial.repeat,
@@ -233,12 +232,27 @@ impl Run {
             capacity: trial.arm.capacity,
             conditions: None,
             summary: recording.summary,
+            windows: recording.windows,
             violations: Vec::new(),
             unread_channels: 0,
             start_seconds: None,
+            decision_count: Some(recording.decision_count),
+            decisions,
+            later_decisions,
             samples: recording.samples,
             csv_rows: recording.rows,
+            csv_row_stats: recording.row_stats,
         }
+    }
+
+    /// Returns a run that has only this run's metrics within `window`, or within the whole run if `window`
+    /// is `None`. Returns `None` if the window was not recorded.
+    pub(crate) fn metrics_within(&self, window: Option<TimeWindow>) -> Option<Self> {
+        let summary = match window {
+            None => self.summary,
+            Some(window) => self.windows.iter().find(|recorded| recorded.window == window)?.summary,
+        };
+        Some(Self { repeat: self.repeat, summary, ..Self::default() })
     }
 
     pub(crate) fn totals(&self) -> impl DoubleEndedIterator<Item = &Totals> + Clone {

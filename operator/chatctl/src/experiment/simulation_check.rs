@@ -16,6 +16,7 @@ use super::{
     columns::COLUMNS,
     file::Experiment,
     limits,
+    number_format::NumberFormat,
     results::{Results, Run},
     scaling::Trial,
     simulation::{SimulationError, simulate_run},
@@ -23,6 +24,7 @@ use super::{
 
 /// Maximum mean error of the simulated node count, in percent, for the simulation to pass validation.
 pub(crate) const MAX_ERROR_PERCENT: f64 = 15.0;
+const NODE_ERROR_FORMAT: NumberFormat = NumberFormat::percent(1);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -153,8 +155,9 @@ impl SimulationCheck {
             self.arms.iter().max_by(|a, b| a.nodes_error_percent.total_cmp(&b.nodes_error_percent))?;
         (worst.nodes_error_percent > MAX_ERROR_PERCENT).then(|| {
             format!(
-                "the simulated node count has a mean error of {:.0}% in arm {:?}, and the limit is {MAX_ERROR_PERCENT}%",
-                worst.nodes_error_percent, worst.arm
+                "the simulated node count has a mean error of {} in arm {:?}, and the limit is {MAX_ERROR_PERCENT}%",
+                NODE_ERROR_FORMAT.value_beside_limit(worst.nodes_error_percent, MAX_ERROR_PERCENT),
+                worst.arm
             )
         })
     }
@@ -179,7 +182,7 @@ impl SimulationCheck {
         };
         let mut rows = vec![
             row("", &|arm| arm.arm.clone()),
-            row("node count error", &|arm| format!("{:.0}%", arm.nodes_error_percent)),
+            row("node count error", &|arm| NODE_ERROR_FORMAT.value(arm.nodes_error_percent)),
         ];
         for column in COLUMNS {
             let cell = |arm: &ArmComparison| {
@@ -187,9 +190,9 @@ impl SimulationCheck {
                     arm.figures.iter().find(|figure| figure.key == column.key)?;
                 Some(format!(
                     "{} → {} ({})",
-                    column.format_value(*real),
-                    column.format_value(*simulated),
-                    column.format_signed(simulated - real)
+                    column.format.value(*real),
+                    column.format.value(*simulated),
+                    column.format.difference(simulated - real)
                 ))
             };
             if self.arms.iter().any(|arm| cell(arm).is_some()) {

@@ -3,7 +3,9 @@
 use anyhow::{Result, ensure};
 
 use super::{
-    columns::{COST, Column, LOST_MESSAGES_HEADING, RECONNECTS, WAITING, format_lost_messages},
+    columns::{
+        COST, LOST_MESSAGES_HEADING, MetricTable, RECONNECTS, SUMMARY_TABLES, WAITING, format_lost_messages,
+    },
     pareto::{ParetoFront, Recommendation},
     results::{ArmRuns, Results},
     warnings,
@@ -11,35 +13,43 @@ use super::{
 
 /// Legend that is printed with a table of differences between the experiment's configurations (arms).
 pub(crate) const DIFFERENCES_LEGEND: &str = "Values are mean differences between runs with the same seed, with 95% confidence \
-    intervals (Student's t). * marks a significant difference, whose interval excludes 0.";
+    intervals (Student's t). * marks a significant difference, whose interval excludes 0. pp means percentage points.";
 
-fn columns(results: &Results) -> Vec<&'static Column> {
-    Column::available(results).filter(|column| column.is_in_summary).collect()
+/// Formats one table of metrics. `rows` has the leading cells, the results and the runs of each row.
+fn metric_table(
+    table: &MetricTable,
+    leading_headings: &[&str],
+    rows: &[(Vec<&str>, &Results, &ArmRuns<'_>)],
+) -> Option<String> {
+    let sources: Vec<&Results> = rows.iter().map(|(_, results, _)| *results).collect();
+    let columns = table.columns(&sources);
+    let has_lost_messages = sources.iter().any(|results| table.shows_lost_messages(results));
+    let mut headings = leading_headings.to_vec();
+    headings.extend(columns.iter().map(|column| column.heading));
+    headings.extend(has_lost_messages.then_some(LOST_MESSAGES_HEADING));
+    let mut cells = vec![headings.into_iter().map(str::to_owned).collect()];
+    for (leading, results, runs) in rows {
+        let mut row: Vec<String> = leading.iter().map(|text| (*text).to_owned()).collect();
+        row.extend(columns.iter().map(|column| column.format_median(results, runs)));
+        row.extend(has_lost_messages.then(|| format_lost_messages(results, runs)));
+        cells.push(row);
+    }
+    (!columns.is_empty()).then(|| format_table(&cells))
 }
 
-fn headings(first: &[&str], columns: &[&Column]) -> Vec<String> {
-    let headings = columns.iter().map(|column| column.heading);
-    first.iter().copied().chain(headings).chain([LOST_MESSAGES_HEADING]).map(str::to_owned).collect()
+fn summary_tables(leading_headings: &[&str], rows: &[(Vec<&str>, &Results, &ArmRuns<'_>)]) -> String {
+    let tables = SUMMARY_TABLES.iter().filter_map(|table| metric_table(table, leading_headings, rows));
+    tables.collect::<Vec<_>>().join("\n\n")
 }
 
-fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &ArmRuns<'_>) -> Vec<String> {
-    let values = columns.iter().map(|column| column.format_median(results, runs));
-    first
-        .iter()
-        .map(|text| (*text).to_owned())
-        .chain(values)
-        .chain([format_lost_messages(results, runs)])
-        .collect()
-}
-
-/// Formats the results for the terminal: a table of metrics, differences from the baseline, recommendations
+/// Formats the results for the terminal: tables of metrics, differences from the baseline, recommendations
 /// and warnings. The baseline is the experiment's first arm.
 pub(crate) fn summary(results: &Results) -> String {
-    let (front, columns) = (ParetoFront::from_results(results), columns(results));
+    let front = ParetoFront::from_results(results);
     let shown = front.points_to_display();
-    let mut rows = vec![headings(&["arm"], &columns)];
-    rows.extend(shown.iter().map(|point| row(&[&point.runs.arm.name], &columns, results, &point.runs)));
-    let mut parts = vec![format_table(&rows)];
+    let rows: Vec<_> =
+        shown.iter().map(|point| (vec![&*point.runs.arm.name], results, &point.runs)).collect();
+    let mut parts = vec![summary_tables(&["arm"], &rows)];
     if shown.len() < front.points.len() {
         parts[0] += &format!(
             "\nShowing {} of {} arms. The report and summary.csv list all arms.",
@@ -75,26 +85,22 @@ pub(crate) fn summary(results: &Results) -> String {
 /// Formats a table that compares the results of two experiments, matching arms by name. Fails if no arm name
 /// occurs in both.
 pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
-    let columns = columns(after);
-    let mut rows = vec![headings(&["arm", ""], &columns)];
+    let mut rows = Vec::new();
     let (earlier, later) = (before.by_arm(), after.by_arm());
     for runs in &later {
         let name = &runs.arm.name;
         let Some(earlier) = earlier.iter().find(|earlier| earlier.arm.name == *name) else { continue };
-        rows.extend([
-            row(&[name, "before"], &columns, before, earlier),
-            row(&["", "after"], &columns, after, runs),
-        ]);
+        rows.extend([(vec![&**name, "before"], before, earlier), (vec!["", "after"], after, runs)]);
     }
     let example =
         |all: &[ArmRuns<'_>]| all.first().map_or("none".to_owned(), |runs| format!("{:?}", runs.arm.name));
     ensure!(
-        rows.len() > 1,
+        !rows.is_empty(),
         "nothing to compare: the two experiments have no arm name in common (their first arms are {} and {})",
         example(&earlier),
         example(&later)
     );
-    Ok([format_table(&rows)]
+    Ok([summary_tables(&["arm", ""], &rows)]
         .into_iter()
         .chain(comparability_warnings(before, after))
         .collect::<Vec<_>>()
@@ -148,7 +154,10 @@ pub(crate) fn format_table(rows: &[Vec<String>]) -> String {
 mod tests {
     use elasticity::metrics::SloSummary;
 
-    use super::{super::report::tests::overloaded_room_results, *};
+    use super::{
+        super::{report::tests::overloaded_room_results, simulation::tests::results},
+        *,
+    };
 
     fn first_arm(results: &Results) -> String {
         summary(results).lines().nth(1).unwrap().to_owned()
@@ -158,9 +167,27 @@ mod tests {
     fn table_has_a_line_for_each_arm() {
         let table = summary(&overloaded_room_results("one"));
         let lines: Vec<&str> = table.lines().collect();
-        assert_eq!(lines.len(), 2, "{table}");
+        assert_eq!(lines.len(), 5, "{table}");
         assert!(lines[0].starts_with("arm") && lines[1].starts_with("one"), "{table}");
         assert_eq!(lines[0].chars().count(), lines[1].chars().count());
+    }
+
+    #[test]
+    fn summary_shows_the_cost_of_scaling_and_no_unmeasured_metrics() {
+        let arms = "[{name: a, room: {autoscaling: {maxReplicas: 9, objective: {waitingPercent: 1}}}}]";
+        let text = summary(&results("{start: 150, stages: [{duration: 10m, target: 450}]}", arms, &[]));
+        assert!(
+            text.contains("node minutes  cost / ideal  reconnects  scaling actions  peak nodes\n"),
+            "{text}"
+        );
+        assert!(text.contains("utilisation") && text.contains("forecast error (WAPE)"), "{text}");
+    }
+
+    #[test]
+    fn a_short_shortfall_is_not_shown_as_zero() {
+        let load = "{start: 50, stages: [{duration: 7h, target: 50}, {duration: 1s, target: 101}]}";
+        let text = summary(&results(load, "[{name: a, room: {replicas: 1}}]", &[]));
+        assert!(text.contains(" <0.001% ") && text.contains(" <0.01% "), "{text}");
     }
 
     #[test]
@@ -193,9 +220,9 @@ mod tests {
     #[test]
     fn provisioning_metrics_are_omitted_if_node_capacity_is_overstated() {
         let mut results = overloaded_room_results("one");
-        assert!(first_arm(&results).contains("75"), "{}", summary(&results));
+        assert!(summary(&results).contains("75.00%"), "{}", summary(&results));
         let slo = SloSummary { missed_with_enough_nodes_percent: 30.0, ..SloSummary::default() };
         results.runs[0].summary.slo = Some(slo);
-        assert!(!first_arm(&results).contains("75"));
+        assert!(!summary(&results).contains("75.00%"));
     }
 }

@@ -1,33 +1,31 @@
 //! Pass/fail thresholds on an experiment's metrics, which determine the exit code.
 
+use std::{collections::BTreeSet, time::Duration};
+
 use anyhow::{Context, Result, ensure};
-use operator::api::{ChatExperimentSpec, Threshold};
+use elasticity::{
+    statistics::{self, Difference},
+    window::TimeWindow,
+};
+use operator::api::{ChatExperimentSpec, DurationText, Threshold};
 
 use super::{
     columns::{COLUMNS, Column},
-    results::{ArmRuns, Results},
+    file::parse_duration,
+    results::{ArmRuns, Results, Run},
     sweep,
 };
 
 #[derive(Debug, thiserror::Error)]
-#[error("thresholds were crossed: {0}")]
+#[error("thresholds were not met: {0}")]
 pub(crate) struct ThresholdsViolated(String);
 
 /// Maximum number of threshold violations listed in the error message.
 const MAX_LISTED_VIOLATIONS: usize = 10;
 
-fn find_column(key: &str) -> Option<&'static Column> {
-    COLUMNS.into_iter().find(|column| column.key == key || column.key.strip_prefix("slo.") == Some(key))
-}
-
-fn applies_to_arm(threshold: &Threshold, arm: &str) -> bool {
-    threshold.arm.as_deref().is_none_or(|name| name == arm || sweep::sweep_name(arm) == Some(name))
-        && threshold.versus.as_deref() != Some(arm)
-}
-
-pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
+pub(super) fn validate(spec: &ChatExperimentSpec, load_duration: Duration) -> Result<()> {
     for (index, threshold) in spec.thresholds.iter().enumerate() {
-        let Threshold { arm, figure, versus, max, min } = threshold;
+        let Threshold { arm, figure, versus, from: _, to: _, max, min } = threshold;
         let path = format!("spec.thresholds[{index}]");
         let column = find_column(figure).with_context(|| {
             format!(
@@ -53,80 +51,242 @@ pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
                 "{path}.versus: comparing two arms requires `repeats: 2` or more, to compute a confidence interval"
             );
         }
+        if let Some(TimeWindow { from_seconds, to_seconds }) = parse_window(threshold, &path)? {
+            let load_seconds = load_duration.as_secs_f64().ceil() as u64;
+            let too_late = format!("the load ends after {load_seconds} s. Choose an earlier time");
+            ensure!(from_seconds < load_seconds, "{path}.from: {too_late}");
+            ensure!(to_seconds.is_none_or(|to| to <= load_seconds), "{path}.to: {too_late}");
+            ensure!(to_seconds.is_none_or(|to| to > from_seconds), "{path}.to must be later than `from`");
+        }
     }
     Ok(())
 }
 
-/// Returns the keys of the metrics that have a threshold but are unavailable in simulations.
-pub(super) fn unsimulated_metrics(spec: &ChatExperimentSpec) -> impl Iterator<Item = &'static str> {
-    let columns = spec.thresholds.iter().filter_map(|threshold| find_column(&threshold.figure));
-    columns.filter(|column| !column.can_be_simulated()).map(|column| column.key)
+/// Returns the distinct time windows of the thresholds. Each run must record its metrics in these windows.
+pub(super) fn windows(spec: &ChatExperimentSpec) -> BTreeSet<TimeWindow> {
+    spec.thresholds.iter().filter_map(|threshold| parse_window(threshold, "").ok()?).collect()
 }
 
-/// The lower and upper bound of a measured metric, which are checked against a threshold's limits.
-struct MetricBounds {
-    lower: f64,
-    upper: f64,
-    /// The value as it is shown in error messages.
-    text: String,
-}
-
-/// Returns the bounds to check against a threshold, or `None` if the metric has no value for `runs`.
-///
-/// Normally, both bounds are the metric's median. If `versus` names a baseline experiment arm, the bounds are
-/// the confidence interval of the difference from that arm.
-fn metric_bounds(
-    results: &Results,
-    column: &Column,
-    runs: &ArmRuns<'_>,
-    versus: Option<&str>,
-) -> Option<MetricBounds> {
-    let median = column.median(results, runs)?;
-    let Some(versus) = versus else {
-        return Some(MetricBounds { lower: median, upper: median, text: column.format_value(median) });
-    };
-    let base = results.by_arm().into_iter().find(|base| base.arm.name == versus)?;
-    if let Some(difference) = column.paired_difference(results, &base, runs) {
-        let text = format!("{} relative to {versus}", column.format_difference(results, &base, runs));
-        return Some(MetricBounds { lower: difference.lower, upper: difference.upper, text });
-    }
-    // A deterministic simulation runs only once, and its difference is exact.
-    let difference = median - column.median(results, &base).filter(|_| results.is_simulated())?;
-    let text = format!("{} relative to {versus}", column.format_signed(difference));
-    Some(MetricBounds { lower: difference, upper: difference, text })
-}
-
-/// Checks the results against the experiment's thresholds.
-///
-/// A metric without a value counts as a violation. For simulated results, metrics that the simulation does
-/// not model are skipped.
+/// Checks the results against the experiment's thresholds. A metric without a value counts as a violation.
 pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
-    let mut crossed = Vec::new();
-    for runs in results.by_arm() {
-        let arm = &runs.arm.name;
+    let arms = results.by_arm();
+    let mut violations = Vec::new();
+    for runs in &arms {
+        let name = &runs.arm.name;
         for threshold in
-            results.experiment.thresholds.iter().filter(|threshold| applies_to_arm(threshold, arm))
+            results.experiment.thresholds.iter().filter(|threshold| applies_to_arm(threshold, name))
         {
-            let column = find_column(&threshold.figure)
-                .filter(|column| column.can_be_simulated() || !results.is_simulated());
-            let Some(column) = column else { continue };
-            let bounds = metric_bounds(results, column, &runs, threshold.versus.as_deref());
-            let violation = match (bounds, threshold.min, threshold.max) {
-                (None, ..) => "unknown".to_owned(),
-                (Some(bounds), _, Some(max)) if bounds.lower > max => {
-                    format!("{}, above the maximum of {max}", bounds.text)
-                }
-                (Some(bounds), Some(min), _) if bounds.upper < min => {
-                    format!("{}, below the minimum of {min}", bounds.text)
-                }
-                _ => continue,
-            };
-            crossed.push(format!("{} of {arm} is {violation}", column.key));
+            let base = arms.iter().find(|base| threshold.versus.as_ref() == Some(&base.arm.name));
+            if let Err(violation) = check_arm(results, threshold, runs, base) {
+                violations.push(format!(
+                    "{} of {name}{} {violation}",
+                    threshold.figure,
+                    describe_window(threshold)
+                ));
+            }
         }
     }
-    if crossed.len() > MAX_LISTED_VIOLATIONS {
-        let more = crossed.split_off(MAX_LISTED_VIOLATIONS).len();
-        crossed.push(format!("and {more} more"));
+    if violations.len() > MAX_LISTED_VIOLATIONS {
+        let more = violations.split_off(MAX_LISTED_VIOLATIONS).len();
+        violations.push(format!("and {more} more"));
     }
-    if crossed.is_empty() { Ok(()) } else { Err(ThresholdsViolated(crossed.join("; "))) }
+    if violations.is_empty() { Ok(()) } else { Err(ThresholdsViolated(violations.join("; "))) }
+}
+
+fn find_column(key: &str) -> Option<&'static Column> {
+    COLUMNS.into_iter().find(|column| column.key == key || column.key.strip_prefix("slo.") == Some(key))
+}
+
+fn applies_to_arm(threshold: &Threshold, arm: &str) -> bool {
+    threshold.arm.as_deref().is_none_or(|name| name == arm || sweep::sweep_name(arm) == Some(name))
+        && threshold.versus.as_deref() != Some(arm)
+}
+
+/// Returns the time window of the threshold at `path`, or `None` if the threshold covers the whole run.
+fn parse_window(threshold: &Threshold, path: &str) -> Result<Option<TimeWindow>> {
+    let seconds = |time: &Option<DurationText>, field: &str| {
+        let parse = |time: &DurationText| parse_duration(&time.0, &format!("{path}.{field}"));
+        time.as_ref().map(|time| parse(time).map(|duration| duration.as_secs())).transpose()
+    };
+    Ok(match (seconds(&threshold.from, "from")?, seconds(&threshold.to, "to")?) {
+        (None, None) => None,
+        (from, to_seconds) => Some(TimeWindow { from_seconds: from.unwrap_or(0), to_seconds }),
+    })
+}
+
+fn describe_window(threshold: &Threshold) -> String {
+    match (&threshold.from, &threshold.to) {
+        (None, None) => String::new(),
+        (Some(from), None) => format!(" after {}", from.0),
+        (None, Some(to)) => format!(" until {}", to.0),
+        (Some(from), Some(to)) => format!(" from {} to {}", from.0, to.0),
+    }
+}
+
+/// The value that is checked against a threshold's limits.
+enum Measurement {
+    Median(f64),
+    /// The difference from the baseline arm in a deterministic simulation, which runs only once.
+    ExactDifference(f64),
+    EstimatedDifference(Difference),
+}
+
+/// Checks one arm against a threshold. `base` is the arm that `threshold.versus` names.
+///
+/// The error is the end of a sentence about the metric, such as "is 1.03%, above the maximum of 1%".
+fn check_arm(
+    results: &Results,
+    threshold: &Threshold,
+    runs: &ArmRuns<'_>,
+    base: Option<&ArmRuns<'_>>,
+) -> Result<(), String> {
+    let column = find_column(&threshold.figure).ok_or("is not a metric of this version of chatctl")?;
+    let measurement =
+        measure(results, column, threshold, runs, base).map_err(|cause| format!("has no value ({cause})"))?;
+    let (lower, upper) = match measurement {
+        Measurement::Median(value) | Measurement::ExactDifference(value) => (value, value),
+        Measurement::EstimatedDifference(difference) => (difference.lower, difference.upper),
+    };
+    let (relation, limit) = match (threshold.min, threshold.max) {
+        (_, Some(max)) if lower > max => ("above the maximum", max),
+        (Some(min), _) if upper < min => ("below the minimum", min),
+        _ => return Ok(()),
+    };
+    let value = match measurement {
+        Measurement::Median(value) => column.format.value_beside_limit(value, limit),
+        Measurement::ExactDifference(value) => column.format.difference_beside_limit(value, limit),
+        Measurement::EstimatedDifference(difference) => column.format.confidence_interval(&difference, limit),
+    };
+    Err(match &threshold.versus {
+        None => format!("is {value}, {relation} of {limit}{}", column.format.unit),
+        Some(versus) => {
+            format!(
+                "is {value} relative to {versus}, {relation} of {limit}{}",
+                column.format.difference_unit()
+            )
+        }
+    })
+}
+
+/// Measures the threshold's metric within its time window. The error says why the metric has no value.
+fn measure(
+    results: &Results,
+    column: &Column,
+    threshold: &Threshold,
+    runs: &ArmRuns<'_>,
+    base: Option<&ArmRuns<'_>>,
+) -> Result<Measurement, String> {
+    let window = parse_window(threshold, "threshold").map_err(|error| error.to_string())?;
+    let restrict = |runs: &ArmRuns<'_>| {
+        let restricted: Option<Vec<Run>> = runs.all.iter().map(|run| run.metrics_within(window)).collect();
+        restricted.ok_or("a run has no sample in the time window")
+    };
+    let restricted = restrict(runs)?;
+    let runs = ArmRuns { arm: runs.arm, all: restricted.iter().collect() };
+    let median = column.median(results, &runs).ok_or_else(|| column.why_unavailable(results))?;
+    let Some(versus) = &threshold.versus else { return Ok(Measurement::Median(median)) };
+
+    let base = base.ok_or_else(|| format!("the arm {versus} completed no run"))?;
+    let restricted_base = restrict(base)?;
+    let base = ArmRuns { arm: base.arm, all: restricted_base.iter().collect() };
+    let base_median = column.median(results, &base);
+    let base_median =
+        base_median.ok_or_else(|| format!("in the arm {versus}: {}", column.why_unavailable(results)))?;
+    match column.paired_difference(results, &base, &runs) {
+        Some(difference) => Ok(Measurement::EstimatedDifference(difference)),
+        None if results.is_simulated() => {
+            Ok(Measurement::ExactDifference(statistics::difference(median, base_median)))
+        }
+        None => Err("a confidence interval needs two completed repeats of both arms".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::{
+        super::{
+            file::{parse, tests::manifest},
+            simulation::tests::results,
+        },
+        *,
+    };
+
+    const STEADY: &str = "{start: 300, stages: [{duration: 1m, target: 300}]}";
+    const THREE_NODES: &str = "[{name: a, room: {replicas: 3}}]";
+
+    fn outcome(load: &str, arms: &str, fields: &[&str]) -> String {
+        check(&results(load, arms, fields)).map_or_else(|violated| violated.0, |()| "passed".to_owned())
+    }
+
+    #[test]
+    fn a_violation_shows_enough_digits_to_be_above_the_limit() {
+        let load = "{start: 10104, stages: [{duration: 10s, target: 10104}]}";
+        assert_eq!(
+            outcome(
+                load,
+                "[{name: a, room: {replicas: 100}}]",
+                &["thresholds: [{figure: waitingPercent, max: 1}]"]
+            ),
+            "waitingPercent of a is 1.03%, above the maximum of 1%"
+        );
+    }
+
+    #[test]
+    fn a_threshold_on_a_metric_without_a_value_fails() {
+        for (metric, cause) in
+            [("p99Ms", "does not model messages"), ("forecastErrorPercent", "an objective")]
+        {
+            let text =
+                outcome(STEADY, THREE_NODES, &[&format!("thresholds: [{{figure: {metric}, max: 99}}]")]);
+            assert!(text.contains("has no value") && text.contains(cause), "{text}");
+        }
+        let mut silent_room = results(STEADY, THREE_NODES, &["thresholds: [{figure: p99Ms, max: 99}]"]);
+        silent_room.simulated_start_seconds = None;
+        assert!(check(&silent_room).unwrap_err().0.contains("no message was acknowledged"));
+    }
+
+    #[test]
+    fn a_window_excludes_the_rest_of_the_run() {
+        let load = "{start: 600, stages: [{duration: 20s, target: 600}, {duration: 0s, target: 300}, {duration: 40s, target: 300}]}";
+        for (threshold, expected) in [
+            ("figure: waitingPercent, max: 0, from: 20s", "passed"),
+            (
+                "figure: waitingPercent, max: 0, from: 19s",
+                "waitingPercent of a after 19s is 2.38%, above the maximum of 0%",
+            ),
+            ("figure: waitingPercent, min: 50, max: 50, to: 20s", "passed"),
+            ("figure: costMultiple, min: 1, max: 1, from: 30s", "passed"),
+            ("figure: reconnectsPerClientHour, max: 0, to: 40s", "passed"),
+            ("figure: reconnectsPerClientHour, min: 180, max: 180, from: 40s, to: 50s", "passed"),
+        ] {
+            let fields =
+                ["faults: [{at: 45s, reconnectPercent: 50}]", &format!("thresholds: [{{{threshold}}}]")];
+            assert_eq!(outcome(load, THREE_NODES, &fields), expected, "{threshold}");
+        }
+    }
+
+    #[test]
+    fn a_window_also_applies_to_the_baseline_arm() {
+        let fields =
+            ["repeats: 2", "thresholds: [{figure: nodeMinutes, versus: a (replicas 3), from: 30s, max: 0}]"];
+        let text = outcome(STEADY, "[{name: a, room: {replicas: [3, 5]}}]", &fields);
+        assert!(text.contains("after 30s is +1.0 relative to"), "{text}");
+    }
+
+    #[test]
+    fn a_window_outside_the_load_is_rejected() {
+        for (window, cause) in [
+            ("from: 1m", "from: the load ends after 60 s"),
+            ("to: 61s", "to: the load ends after 60 s"),
+            ("from: 9s, to: 9s", "must be later"),
+            ("from: soon", "from: `soon` is not a duration"),
+        ] {
+            let threshold = format!("  thresholds: [{{figure: peakNodes, max: 1, {window}}}]\n");
+            let error =
+                parse(&(manifest(100, STEADY, THREE_NODES) + &threshold), Path::new(".")).unwrap_err();
+            assert!(format!("{error:#}").contains(cause), "{error:#}");
+        }
+    }
 }

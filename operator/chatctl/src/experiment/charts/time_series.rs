@@ -1,247 +1,303 @@
-//! SVG time-series charts of a run: nodes, clients and latency.
+//! Charts of nodes, clients and latency over time, for one run or for several arms together.
+//!
+//! If samples were merged, a chart shows either the mean with a band from the minimum to the maximum, or the
+//! maximum. No peak is lost either way.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::collections::BTreeMap;
 
 use contract::duration::Span;
-use elasticity::sample::Totals;
+use elasticity::interval::{IntervalStats, Spread};
+use plotters::style::RGBColor;
 
 use super::{
     super::results::{Results, Run},
-    COLOURS, INFALLIBLE_WRITE, WIDTH, format_axis_label, svg,
+    axis::Axis,
+    figure::{Figure, Layer, Mark, Point},
+    style::{BLACK, BLUE, Dash, GREY, LIGHT_BLUE, LIGHT_GREY, LIGHT_RED, Marker, PALE_BLUE, RED, Stroke},
+    time_axis::time_axis,
 };
 
-const HEIGHT: f64 = 150.0;
-/// Top margin of a chart in pixels, which leaves room for the title.
-const MARGIN_TOP: f64 = 20.0;
-const MARGIN_LEFT: f64 = 44.0;
-const MARGIN_BOTTOM: f64 = 20.0;
-/// Candidate intervals between labels on the time axis, in seconds. The smallest interval that yields at most
-/// six labels is used.
-const TICK_INTERVALS_SECONDS: [u32; 15] =
-    [5, 10, 15, 20, 30, 60, 120, 300, 600, 1_800, 3_600, 14_400, 86_400, 604_800, 5_184_000];
-/// Axis ranges of the time-series charts. All charts of an experiment share them, so that the charts can be
+/// Heights of the charts in pixels, without their legends.
+const HEIGHT: f64 = 240.0;
+const OVERLAY_HEIGHT: f64 = 320.0;
+/// Maximum number of data points in a stacked chart. Any more would be too dense to read.
+const MAX_STACKED_POINTS: usize = 5_000;
+/// Number of markers on each line of a chart that overlays arms.
+const MARKERS_PER_LINE: usize = 8;
+
+const MAIN_LINE: Stroke = Stroke::solid(BLUE, 1.5);
+const DEMAND_LINE: Stroke = Stroke::dashed(BLACK, 1.0, Dash::MEDIUM);
+const SECONDARY_LINE: Stroke = Stroke::dashed(RED, 1.25, Dash::DOTTED);
+const FAULT_LINE: Stroke = Stroke::dashed(GREY, 1.5, Dash::SPARSE);
+
+/// Axis ranges and annotations that the time-series charts of an experiment share, so that the charts can be
 /// compared.
 pub(super) struct Scale {
-    duration_seconds: f64,
+    time: Axis,
     max_nodes: f64,
     max_clients: f64,
     max_latency_ms: f64,
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
-    /// SVG markup that draws a vertical line at the time of each injected fault.
-    fault_markers: String,
+    fault_seconds: Vec<f64>,
 }
 
 impl Scale {
     pub(super) fn for_runs(results: &Results, runs: &[&Run]) -> Self {
-        let samples = || runs.iter().flat_map(|run| &run.samples);
-        let max_of = |value: &dyn Fn(&Totals) -> f64| {
-            samples().map(|sample| value(&sample.totals)).fold(1.0, f64::max)
+        let all: Vec<Series<'_>> = runs.iter().map(|run| Series::of(run)).collect();
+        let max_of = |value: &dyn Fn(&Series<'_>, &IntervalStats) -> f64| {
+            all.iter().map(|series| series.max(|stats| value(series, stats))).fold(1.0, f64::max)
         };
-        let nodes = runs
-            .iter()
-            .flat_map(|run| run.totals().map(|totals| totals.serving.max(totals.needed_nodes(run.capacity))));
-        let clients = samples().map(|sample| sample.totals.clients.max(sample.nodes.values().sum()));
-        let slo_ms = results
-            .experiment
-            .slo
-            .as_ref()
-            .and_then(|slo| slo.acknowledged_within_milliseconds)
-            .map(f64::from);
-        let mut scale = Self {
-            duration_seconds: max_of(&|totals| totals.seconds),
-            max_nodes: nodes.fold(1, u32::max).into(),
-            max_clients: clients.fold(1, u32::max).into(),
-            max_latency_ms: max_of(&|totals| totals.p99_ms).max(slo_ms.unwrap_or_default()),
+        let node_totals =
+            runs.iter().flat_map(|run| &run.samples).map(|sample| sample.nodes.values().sum::<u32>());
+        let slo = results.experiment.slo.as_ref();
+        let slo_ms = slo.and_then(|slo| slo.acknowledged_within_milliseconds).map(f64::from);
+        let faults = results.experiment.faults.iter().filter_map(|fault| fault.at.0.parse::<Span>().ok());
+        Self {
+            time: time_axis(max_of(&|_, stats| stats.to_seconds), results.calendar),
+            max_nodes: max_of(&|series, stats| {
+                series.needed_nodes(stats).max(stats.max_running.into()).max(stats.serving.max)
+            }),
+            max_clients: node_totals.map(f64::from).fold(max_of(&|_, stats| stats.clients.max), f64::max),
+            max_latency_ms: max_of(&|_, stats| stats.p99_ms.max).max(slo_ms.unwrap_or_default()),
             slo_ms,
-            fault_markers: String::new(),
-        };
-        let times = results.experiment.faults.iter().filter_map(|fault| fault.at.0.parse::<Span>().ok());
-        let line = |at: Span| {
-            let x = scale.x(at.as_duration().as_secs_f64());
-            format!(
-                "<path d=\"M{x:.1} {MARGIN_TOP}V{}\" stroke=\"#c33\" stroke-dasharray=\"2 2\"/>",
-                HEIGHT - MARGIN_BOTTOM
-            )
-        };
-        scale.fault_markers = times.map(line).collect();
-        scale
-    }
-
-    fn x(&self, seconds: f64) -> f64 {
-        MARGIN_LEFT + (WIDTH - MARGIN_LEFT) * seconds / self.duration_seconds
-    }
-}
-
-fn y(value: f64, y_max: f64) -> f64 {
-    MARGIN_TOP + (HEIGHT - MARGIN_BOTTOM - MARGIN_TOP) * (1.0 - value / y_max)
-}
-
-fn chart(title: &str, y_max: f64, scale: &Scale, content: &str) -> String {
-    let (bottom, top) = (y(0.0, y_max), y(y_max, y_max));
-    let mut text = format!(
-        "{content}{}<path d=\"M{MARGIN_LEFT} {top}V{bottom}H{WIDTH}\" fill=\"none\" stroke=\"#999\"/>\
-         <text x=\"{MARGIN_LEFT}\" y=\"{}\">{title}</text>\
-         <text x=\"{2}\" y=\"{3}\" text-anchor=\"end\">{4}</text>\
-         <text x=\"{2}\" y=\"{bottom}\" text-anchor=\"end\">0</text>",
-        scale.fault_markers,
-        MARGIN_TOP - 7.0,
-        MARGIN_LEFT - 4.0,
-        top + 8.0,
-        format_axis_label(y_max)
-    );
-    let step = TICK_INTERVALS_SECONDS
-        .iter()
-        .copied()
-        .find(|step| scale.duration_seconds / f64::from(*step) <= 6.0)
-        .unwrap_or(u32::MAX);
-    for seconds in (step..=u32::MAX)
-        .step_by(step as usize)
-        .take_while(|seconds| f64::from(*seconds) <= scale.duration_seconds)
-    {
-        let x = scale.x(f64::from(seconds));
-        let label = Span::from_secs(seconds.into());
-        write!(text, "<text x=\"{x:.1}\" y=\"{}\" text-anchor=\"end\">{label}</text>", HEIGHT - 4.0)
-            .expect(INFALLIBLE_WRITE);
-    }
-    svg(title, HEIGHT, &text)
-}
-
-/// A step function in chart coordinates. Each element is a horizontal segment `(start x, end x, y)`.
-type Steps = Vec<(f64, f64, f64)>;
-
-/// Returns the start and end x coordinate of each sample. A sample covers the interval that ends at its
-/// timestamp.
-fn sample_intervals(run: &Run, scale: &Scale) -> Vec<(f64, f64)> {
-    let ends = || run.totals().map(|totals| scale.x(totals.seconds));
-    [MARGIN_LEFT].into_iter().chain(ends()).zip(ends()).collect()
-}
-
-fn steps(run: &Run, scale: &Scale, y_max: f64, value: impl Fn(&Totals) -> f64) -> Steps {
-    sample_intervals(run, scale)
-        .into_iter()
-        .zip(run.totals())
-        .map(|((from, to), totals)| (from, to, y(value(totals), y_max)))
-        .collect()
-}
-
-/// Returns the SVG path data for a step function, starting with `first_command` (`M` or `L`).
-///
-/// Consecutive steps of equal height are merged, which keeps the chart of a long run small.
-fn path_data(steps: impl Iterator<Item = (f64, f64, f64)>, first_command: char) -> String {
-    let (mut path, mut end, mut height) = (String::new(), 0.0, f64::NAN);
-    for (from, to, y) in steps {
-        let y = (y * 2.0).round() / 2.0;
-        if path.is_empty() {
-            write!(path, "{first_command}{from:.1} {y}").expect(INFALLIBLE_WRITE);
-        } else if y != height {
-            write!(path, "H{from:.1}V{y}").expect(INFALLIBLE_WRITE);
+            fault_seconds: faults.map(|at| at.as_secs() as f64).collect(),
         }
-        end = to;
-        height = y;
     }
-    if path.is_empty() { path } else { format!("{path}H{end:.1}") }
-}
 
-fn line(steps: Steps, style: &str) -> String {
-    format!("<path d=\"{}\" fill=\"none\" {style}/>", path_data(steps.into_iter(), 'M'))
-}
-
-fn area(upper: &Steps, lower: &Steps, colour: &str) -> String {
-    if upper == lower {
-        return String::new();
+    /// Completes a chart with the time axis and a vertical line for each fault.
+    fn figure(&self, description: String, y_axis: Axis, mut layers: Vec<Layer>) -> Figure {
+        for (index, seconds) in self.fault_seconds.iter().enumerate() {
+            let points = vec![(*seconds, 0.0), (*seconds, y_axis.range.end)];
+            let line = Mark::Line { points, stroke: FAULT_LINE };
+            layers.push(if index == 0 { line.labelled("injected fault") } else { line.unlabelled() });
+        }
+        Figure {
+            description,
+            height: HEIGHT,
+            x_axis: self.time.clone(),
+            y_axis,
+            layers,
+            tooltips: Vec::new(),
+        }
     }
-    let back = lower.iter().rev().map(|(from, to, y)| (*to, *from, *y));
-    format!(
-        "<path d=\"{}{}Z\" fill=\"{colour}\"/>",
-        path_data(upper.iter().copied(), 'M'),
-        path_data(back, 'L')
-    )
 }
 
-const DASHED: &str = "stroke=\"#222\" stroke-dasharray=\"4 3\"";
-
-/// Renders the chart of required and serving nodes, with under- and over-provisioning shaded.
-pub(super) fn nodes_chart(run: &Run, scale: &Scale) -> String {
-    let series = |value: fn(u32, u32) -> u32| {
-        steps(run, scale, scale.max_nodes, |totals| {
-            value(totals.needed_nodes(run.capacity), totals.serving).into()
-        })
-    };
-    let (needed, serving, fewer) =
-        (series(|needed, _| needed), series(|_, serving| serving), series(u32::min));
-    let content = [
-        area(&needed, &fewer, "#f4b6b0"),
-        area(&serving, &fewer, "#d5e3f0"),
-        line(needed, DASHED),
-        line(serving, "stroke=\"#4477aa\" stroke-width=\"2\""),
-    ];
-    chart(
-        "Nodes: demand (dashed) and serving (solid). Red: under-provisioned. Blue: over-provisioned.",
-        scale.max_nodes,
-        scale,
-        &content.concat(),
-    )
+/// The stored intervals of a run, as step functions.
+struct Series<'a> {
+    run: &'a Run,
+    intervals: Vec<IntervalStats>,
+    /// Length of an interval, or `None` if no samples were merged.
+    merged_span: Option<Span>,
 }
 
-/// Renders the chart of the total number of clients, with each node's connections as a stacked area.
-pub(super) fn clients_chart(run: &Run, scale: &Scale) -> String {
-    /// Maximum number of data points in a stacked chart. Any more would be too dense to read.
-    const MAX_STACKED_POINTS: usize = 5_000;
-    let y_max = scale.max_clients;
-    let all = steps(run, scale, y_max, |totals| totals.clients.into());
-    let stacked: usize = run.samples.iter().map(|sample| sample.nodes.len()).sum();
-    if stacked > MAX_STACKED_POINTS
-        || run.samples.iter().any(|sample| sample.nodes.is_empty() && sample.totals.running > 0)
-    {
-        let connected = steps(run, scale, y_max, |totals| totals.connected.into());
-        let content = [
-            area(&connected, &steps(run, scale, y_max, |_| 0.0), "#d5e3f0"),
-            area(&all, &connected, "#f4b6b0"),
-            line(all, DASHED),
-        ];
-        return chart(
-            "Clients: total (dashed), connected (blue) and waiting (red)",
-            y_max,
-            scale,
-            &content.concat(),
-        );
+impl<'a> Series<'a> {
+    fn of(run: &'a Run) -> Self {
+        let first = run.samples.first().and_then(|sample| sample.interval);
+        let merged_span =
+            first.map(|stats| Span::from_secs((stats.to_seconds - stats.from_seconds).round() as u64));
+        Self { run, intervals: run.interval_stats(), merged_span }
     }
-    /// One node's layer in the stacked area chart, given by its upper and lower edge.
+
+    /// Returns the number of nodes that the peak demand of an interval needs.
+    fn needed_nodes(&self, stats: &IntervalStats) -> f64 {
+        (stats.clients.max / f64::from(self.run.capacity.max(1))).ceil()
+    }
+
+    fn max(&self, value: impl Fn(&IntervalStats) -> f64) -> f64 {
+        self.intervals.iter().map(value).fold(0.0, f64::max)
+    }
+
+    fn steps(&self, value: impl Fn(&IntervalStats) -> f64) -> Vec<Point> {
+        self.intervals.iter().flat_map(|stats| step(stats, value(stats))).collect()
+    }
+
+    fn line(&self, value: impl Fn(&IntervalStats) -> f64, stroke: Stroke) -> Mark {
+        Mark::Line { points: self.steps(value), stroke }
+    }
+
+    fn band(
+        &self,
+        lower: impl Fn(&IntervalStats) -> f64,
+        upper: impl Fn(&IntervalStats) -> f64,
+        colour: RGBColor,
+    ) -> Mark {
+        area_between(self.steps(lower), self.steps(upper), colour)
+    }
+
+    /// Returns the label of a series that shows the maximum of each interval.
+    fn max_label(&self, name: &str) -> String {
+        if self.merged_span.is_some() { format!("{name} (max.)") } else { name.to_owned() }
+    }
+
+    /// Returns a suffix for the title of the time axis, with the length of the merged intervals.
+    fn interval_note(&self) -> String {
+        self.merged_span.map(|span| format!("; intervals of {}", format_span(span))).unwrap_or_default()
+    }
+
+    /// Returns a line for a measurement. If samples were merged, the line is the mean and has a band.
+    fn spread_layers(&self, name: &str, spread: fn(&IntervalStats) -> Spread) -> Vec<Layer> {
+        let mean = self.line(|stats| spread(stats).mean, MAIN_LINE);
+        if self.merged_span.is_none() {
+            return vec![mean.labelled(name)];
+        }
+        let band = self.band(|stats| spread(stats).min, |stats| spread(stats).max, LIGHT_BLUE);
+        vec![band.labelled(format!("{name} (min. to max.)")), mean.labelled(format!("{name} (mean)"))]
+    }
+
+    fn figure(&self, scale: &Scale, description: String, y_axis: Axis, layers: Vec<Layer>) -> Figure {
+        let mut figure = scale.figure(description, y_axis, layers);
+        figure.x_axis.title += &self.interval_note();
+        figure
+    }
+}
+
+fn format_span(span: Span) -> String {
+    match span.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{:.1} min", seconds as f64 / 60.0),
+        seconds => format!("{:.1} h", seconds as f64 / 3_600.0),
+    }
+}
+
+fn step(stats: &IntervalStats, value: f64) -> [Point; 2] {
+    [(stats.from_seconds, value), (stats.to_seconds, value)]
+}
+
+fn area_between(lower: Vec<Point>, upper: Vec<Point>, colour: RGBColor) -> Mark {
+    Mark::Area { outline: upper.into_iter().chain(lower.into_iter().rev()).collect(), colour }
+}
+
+/// Returns the chart of the needed, serving and running nodes of a run.
+pub(super) fn nodes(run: &Run, scale: &Scale) -> Figure {
+    let series = Series::of(run);
+    let needed = |stats: &IntervalStats| series.needed_nodes(stats);
+    let mut layers = Vec::new();
+    // The extremes of a merged interval do not show whether demand and supply differed at the same time.
+    if series.merged_span.is_none() {
+        let serving = |stats: &IntervalStats| stats.serving.mean;
+        let used = |stats: &IntervalStats| needed(stats).min(serving(stats));
+        layers.push(series.band(used, serving, PALE_BLUE).labelled("over-provisioned"));
+        layers.push(series.band(used, needed, LIGHT_RED).labelled("under-provisioned"));
+    }
+    layers.extend(series.spread_layers("serving", |stats| stats.serving));
+    let running = series.line(|stats| stats.max_running.into(), SECONDARY_LINE);
+    layers.push(running.labelled(series.max_label("running")));
+    layers.push(series.line(needed, DEMAND_LINE).labelled(series.max_label("needed")));
+    series.figure(scale, format!("Nodes of {}", run.arm), Axis::from_zero("Nodes", scale.max_nodes), layers)
+}
+
+/// Returns the chart of the clients of a run. A short run of a small room shows each node's connections.
+pub(super) fn clients(run: &Run, scale: &Scale) -> Figure {
+    let series = Series::of(run);
+    let point_count: usize = run.samples.iter().map(|sample| sample.nodes.len()).sum();
+    let has_node_data =
+        run.samples.iter().all(|sample| !sample.nodes.is_empty() || sample.totals.running == 0);
+    let is_stacked = series.merged_span.is_none() && has_node_data && point_count <= MAX_STACKED_POINTS;
+    let mut layers = if is_stacked { stacked_connections(&series) } else { Vec::new() };
+    layers.extend(series.spread_layers("demand", |stats| stats.clients));
+    let waiting = series.line(|stats| stats.max_waiting.into(), SECONDARY_LINE);
+    layers.push(waiting.labelled(series.max_label("waiting")));
+    let y_axis = Axis::from_zero("Clients", scale.max_clients);
+    series.figure(scale, format!("Clients of {}", run.arm), y_axis, layers)
+}
+
+/// Returns one band for the connections of each node, stacked on each other.
+fn stacked_connections(series: &Series<'_>) -> Vec<Layer> {
     #[derive(Default)]
     struct Band {
-        upper: Steps,
-        lower: Steps,
+        lower: Vec<Point>,
+        upper: Vec<Point>,
     }
-    // One band for each node, in the order in which the nodes first appear.
+    // A node that disappears and returns under the same name gets a new band.
     let mut bands: Vec<Band> = Vec::new();
-    let mut current: BTreeMap<&str, usize> = BTreeMap::new();
-    for ((from, to), sample) in sample_intervals(run, scale).into_iter().zip(&run.samples) {
-        current.retain(|name, _| sample.nodes.contains_key(*name));
+    let mut band_indexes: BTreeMap<&str, usize> = BTreeMap::new();
+    for (stats, sample) in series.intervals.iter().zip(&series.run.samples) {
+        band_indexes.retain(|name, _| sample.nodes.contains_key(*name));
         let mut below = 0.0;
         for (name, connections) in &sample.nodes {
-            let index = *current.entry(name).or_insert_with(|| {
+            let index = *band_indexes.entry(name).or_insert_with(|| {
                 bands.push(Band::default());
                 bands.len() - 1
             });
-            bands[index].lower.push((from, to, y(below, y_max)));
+            bands[index].lower.extend(step(stats, below));
             below += f64::from(*connections);
-            bands[index].upper.push((from, to, y(below, y_max)));
+            bands[index].upper.extend(step(stats, below));
         }
     }
-    let areas =
-        bands.iter().zip(COLOURS.iter().cycle()).map(|(band, colour)| area(&band.upper, &band.lower, colour));
-    let content: String = areas.chain([line(all, DASHED)]).collect();
-    chart("Clients: total (dashed) and connections per node (stacked)", y_max, scale, &content)
+    let (mut areas, mut edges) = (Vec::new(), Vec::new());
+    for Band { lower, upper } in bands {
+        edges.push(Mark::Line { points: upper.clone(), stroke: Stroke::solid(GREY, 0.5) }.unlabelled());
+        let area = area_between(lower, upper, PALE_BLUE);
+        areas.push(if areas.is_empty() {
+            area.labelled("connected (one band per node)")
+        } else {
+            area.unlabelled()
+        });
+    }
+    areas.extend(edges);
+    areas
 }
 
-/// Renders the chart of the p99 latency from sending a message to its acknowledgement.
-pub(super) fn latency_chart(run: &Run, scale: &Scale) -> String {
-    let y_max = scale.max_latency_ms;
-    let mut content = line(steps(run, scale, y_max, |totals| totals.p99_ms), "stroke=\"#4477aa\"");
-    if let Some(slo) = scale.slo_ms {
-        content +=
-            &line(vec![(MARGIN_LEFT, WIDTH, y(slo, y_max))], "stroke=\"#c33\" stroke-dasharray=\"6 3\"");
+/// Returns the chart of the p99 latency from sending a message to its acknowledgement.
+pub(super) fn latency(run: &Run, scale: &Scale) -> Figure {
+    let series = Series::of(run);
+    let mut layers = series.spread_layers("p99 latency", |stats| stats.p99_ms);
+    layers.extend(scale.slo_ms.map(|slo_ms| series.line(|_| slo_ms, DEMAND_LINE).labelled("SLO")));
+    let y_axis = Axis::from_zero("Latency (ms)", scale.max_latency_ms);
+    series.figure(scale, format!("Acknowledgement latency of {}", run.arm), y_axis, layers)
+}
+
+/// Returns the chart of the running nodes of several arms. `runs` must not be empty.
+pub(super) fn nodes_overlay(runs: &[&Run], scale: &Scale) -> Figure {
+    let first = Series::of(runs[0]);
+    let needed = |stats: &IntervalStats| first.needed_nodes(stats);
+    let mut layers = Vec::new();
+    let mut max_nodes = 0.0;
+    // Arms whose nodes differ in capacity have no common demand for nodes.
+    if runs.iter().all(|run| run.capacity == runs[0].capacity) {
+        layers.push(first.band(|_| 0.0, needed, LIGHT_GREY).labelled(first.max_label("needed")));
+        max_nodes = first.max(needed);
     }
-    chart("Message acknowledgement latency, p99 (ms)", y_max, scale, &content)
+    for (index, run) in runs.iter().enumerate() {
+        let points = Series::of(run).steps(|stats| stats.max_running.into());
+        max_nodes = points.iter().map(|(_, nodes)| *nodes).fold(max_nodes, f64::max);
+        layers.push(arm_line(points, index, runs.len()).labelled(&run.arm));
+    }
+    let y_axis = Axis::from_zero(&first.max_label("Running nodes"), max_nodes);
+    let figure = first.figure(scale, "Running nodes of the arms".to_owned(), y_axis, layers);
+    Figure { height: OVERLAY_HEIGHT, ..figure }
+}
+
+/// Returns the chart of the time that clients have waited so far, for several arms.
+///
+/// Clients wait in short bursts, whose lines could not be told apart. The cumulative lines stay separate.
+pub(super) fn waiting_overlay(runs: &[&Run], scale: &Scale) -> Figure {
+    let mut layers = Vec::new();
+    let mut max_minutes: f64 = 0.0;
+    for (index, run) in runs.iter().enumerate() {
+        let mut minutes = 0.0;
+        let mut points = vec![(0.0, 0.0)];
+        for stats in run.interval_stats() {
+            minutes += stats.mean_waiting * (stats.to_seconds - stats.from_seconds) / 60.0;
+            points.push((stats.to_seconds, minutes));
+        }
+        max_minutes = max_minutes.max(minutes);
+        layers.push(arm_line(points, index, runs.len()).labelled(&run.arm));
+    }
+    let y_axis = Axis::from_zero("Cumulative waiting (client minutes)", max_minutes);
+    let figure = scale.figure("Cumulative waiting of the arms".to_owned(), y_axis, layers);
+    Figure { height: OVERLAY_HEIGHT, ..figure }
+}
+
+/// Returns the line of the arm with the given index, in a chart that overlays `arm_count` arms.
+fn arm_line(points: Vec<Point>, index: usize, arm_count: usize) -> Mark {
+    // Stagger the markers of the arms, so that lines that coincide remain visible.
+    let offset = (index as f64 + 0.5) / arm_count as f64;
+    let marked_point = |number: usize| {
+        let seconds = points.last()?.0 * (number as f64 + offset) / MARKERS_PER_LINE as f64;
+        points.iter().find(|point| point.0 >= seconds).copied()
+    };
+    let marked = (0..MARKERS_PER_LINE).filter_map(marked_point).collect();
+    Mark::MarkedLine { points, stroke: Stroke::for_series(index), marked, marker: Marker::for_series(index) }
 }

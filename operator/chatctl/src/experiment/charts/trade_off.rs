@@ -1,123 +1,135 @@
-//! Scatter plot of cost against client waiting time, with one point per arm and the Pareto front.
+//! Scatter plot of client waiting time against cost, with one point per arm and the Pareto front.
 
-use std::fmt::Write as _;
+use std::ops::Range;
 
 use super::{
     super::{
         columns::{COST, WAITING},
         pareto::{ParetoFront, Point},
     },
-    COLOURS, INFALLIBLE_WRITE, WIDTH, escape_html, format_axis_label, svg,
+    axis::{Axis, Tick},
+    figure::{Figure, Mark},
+    style::{BLACK, DISTINCT_MARKER_COUNT, Dash, GREY, Marker, Shape, Stroke},
 };
 
-const HEIGHT: f64 = 380.0;
-const TOP: f64 = 26.0;
-const LEFT: f64 = 54.0;
-/// X coordinate of the plot area's right edge. The legend is drawn to the right of it.
-const RIGHT: f64 = WIDTH - 170.0;
-const BOTTOM: f64 = HEIGHT - 36.0;
-/// Value and label of each horizontal grid line.
-///
-/// The y axis is logarithmic, and shows the percentage of time that clients wait for a connection. Values
-/// below the lowest grid line are drawn on that line.
-const GRID_LINES: [(f64, &str); 6] =
-    [(0.001, "≤0.001%"), (0.01, "0.01%"), (0.1, "0.1%"), (1.0, "1%"), (10.0, "10%"), (100.0, "100%")];
-const MAX_LEGEND_ENTRIES: usize = 20;
-const MAX_LEGEND_CHARS: usize = 24;
+/// Height in pixels, without the legend.
+const HEIGHT: f64 = 400.0;
+/// Ratio of the highest to the lowest value above which an axis is logarithmic.
+const MAX_LINEAR_RATIO: f64 = 5.0;
+/// Space at each end of an axis, as a fraction of the range of the values.
+const PADDING: f64 = 0.05;
+/// Lowest waiting percentage that the logarithmic axis resolves.
+const MIN_WAITING_PERCENT: f64 = 0.0001;
+/// The objective is drawn if it is within this factor of the arms' waiting. A more distant objective would
+/// leave most of the chart empty.
+const MAX_OBJECTIVE_RATIO: f64 = 10.0;
 
-fn y(waiting: f64) -> f64 {
-    let (min, max) = (GRID_LINES[0].0, GRID_LINES[GRID_LINES.len() - 1].0);
-    BOTTOM - 8.0 - (BOTTOM - 8.0 - TOP) * (waiting.max(min) / min).ln() / (max / min).ln()
+/// The waiting axis, and the value at which it shows the arms with less waiting than it resolves.
+struct WaitingAxis {
+    axis: Axis,
+    floor: f64,
 }
 
-/// Returns a round tick interval that divides `range` into about five parts.
-fn tick_interval(range: f64) -> f64 {
-    let power = 10_f64.powf((range / 5.0).log10().floor());
-    [1.0, 2.0, 5.0]
-        .map(|factor| factor * power)
-        .into_iter()
-        .find(|step| range / step <= 6.0)
-        .unwrap_or(10.0 * power)
+pub(super) fn figure(front: &ParetoFront<'_>) -> Figure {
+    let x_axis = fitted_axis("Cost (node minutes", bounds(front.points.iter().map(|point| point.cost)));
+    let WaitingAxis { axis: y_axis, floor } = waiting_axis(front);
+    let position = |point: &Point<'_>| (point.cost, point.waiting.max(floor));
+
+    let mut layers = Vec::new();
+    let objective = front.max_waiting_percent.max(floor);
+    if y_axis.range.contains(&objective) {
+        let points = vec![(x_axis.range.start, objective), (x_axis.range.end, objective)];
+        let line = Mark::Line { points, stroke: Stroke::dashed(GREY, 1.25, Dash::MEDIUM) };
+        layers.push(line.labelled(format!("limit of {}% waiting", front.max_waiting_percent)));
+    }
+    let mut optimal: Vec<_> = front.points.iter().filter(|point| point.is_on_front).map(position).collect();
+    optimal.sort_by(|a, b| a.0.total_cmp(&b.0));
+    if optimal.len() > 1 {
+        layers
+            .push(Mark::Line { points: optimal, stroke: Stroke::solid(BLACK, 1.0) }.labelled("Pareto front"));
+    }
+    for (index, (label, points)) in legend_groups(front).into_iter().enumerate() {
+        let points = points.into_iter().map(position).collect();
+        layers.push(Mark::Markers { points, marker: Marker::for_series(index) }.labelled(label));
+    }
+    if let Some(cheapest) = front.cheapest_per_group().first() {
+        let marker = Marker { shape: Shape::Circle, colour: BLACK, radius: 9.0, is_filled: false };
+        let ring = Mark::Markers { points: vec![position(cheapest)], marker };
+        layers.push(ring.labelled(format!(
+            "cheapest with at most {}% waiting: {}",
+            front.max_waiting_percent, cheapest.runs.arm.name
+        )));
+    }
+    let tooltip = |point: &Point<'_>| {
+        let (waiting, cost) = (WAITING.format.value(point.waiting), COST.format.value(point.cost));
+        (position(point), format!("{}: {waiting} waiting, {cost} {}", point.runs.arm.name, COST.heading))
+    };
+    Figure {
+        description: "Client waiting time against cost, with the Pareto front".to_owned(),
+        height: HEIGHT,
+        tooltips: front.points.iter().map(tooltip).collect(),
+        x_axis,
+        y_axis,
+        layers,
+    }
 }
 
-pub(super) fn chart(front: &ParetoFront<'_>) -> String {
-    let costs = || front.points.iter().map(|point| point.cost);
-    let (min, max) = (costs().fold(f64::INFINITY, f64::min), costs().fold(0.0, f64::max));
-    let margin = ((max - min) / 20.0).max(max / 200.0).max(0.1);
-    let (from, to) = ((min - margin).max(0.0), max + margin);
-    let x = |cost: f64| LEFT + (RIGHT - LEFT) * (cost - from) / (to - from);
+/// Returns the label and the arms of each marker. If there are enough markers, each arm has its own.
+fn legend_groups<'a>(front: &'a ParetoFront<'_>) -> Vec<(&'a str, Vec<&'a Point<'a>>)> {
+    if front.points.len() <= DISTINCT_MARKER_COUNT {
+        return front.points.iter().map(|point| (&*point.runs.arm.name, vec![point])).collect();
+    }
+    let members = |group| front.points.iter().filter(|point| point.group == group).collect();
+    let mut groups: Vec<(&str, Vec<_>)> =
+        front.groups().into_iter().map(|group| (group, members(group))).collect();
+    if groups.len() > DISTINCT_MARKER_COUNT {
+        let others = groups.drain(DISTINCT_MARKER_COUNT - 1..).flat_map(|(_, points)| points).collect();
+        groups.push(("other arms", others));
+    }
+    groups
+}
 
-    let title = "Client waiting time (log scale) against cost. The line is the Pareto front.";
-    let mut text = format!("<text x=\"{LEFT}\" y=\"13\">{title}</text>");
-    for (waiting, label) in GRID_LINES {
-        let y = y(waiting);
-        let position = format!("x=\"{}\" y=\"{:.1}\" text-anchor=\"end\"", LEFT - 4.0, y + 4.0);
-        write!(
-            text,
-            "<path d=\"M{LEFT} {y:.1}H{RIGHT}\" stroke=\"#e5e5e5\"/><text {position}>{label}</text>"
-        )
-        .expect(INFALLIBLE_WRITE);
-    }
-    let step = tick_interval(to - from);
-    for cost in ((from / step).ceil() as u64..=(to / step) as u64).map(|count| count as f64 * step) {
-        let label = if step < 1.0 {
-            format!("{cost:.2}")
-        } else if step < 1e3 {
-            format!("{cost:.0}")
-        } else {
-            format_axis_label(cost)
-        };
-        write!(
-            text,
-            "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"middle\">{label}</text>",
-            x(cost),
-            BOTTOM + 14.0
-        )
-        .expect(INFALLIBLE_WRITE);
-    }
-    let objective = y(front.max_waiting_percent);
-    write!(
-        text,
-        "<path d=\"M{LEFT} {TOP}V{BOTTOM}H{RIGHT}\" fill=\"none\" stroke=\"#999\"/>\
-         <text x=\"{RIGHT}\" y=\"{}\" text-anchor=\"end\">{}</text>\
-         <path d=\"M{LEFT} {objective:.1}H{RIGHT}\" stroke=\"#c33\" stroke-dasharray=\"6 3\"/>\
-         <text x=\"{RIGHT}\" y=\"{:.1}\" text-anchor=\"end\" fill=\"#c33\">objective</text>",
-        HEIGHT - 6.0,
-        COST.heading,
-        objective - 4.0
-    )
-    .expect(INFALLIBLE_WRITE);
+fn bounds(values: impl Iterator<Item = f64> + Clone) -> Range<f64> {
+    values.clone().fold(f64::INFINITY, f64::min)..values.fold(0.0, f64::max)
+}
 
-    let mut optimal: Vec<&Point<'_>> = front.points.iter().filter(|point| point.is_on_front).collect();
-    optimal.sort_by(|a, b| a.cost.total_cmp(&b.cost));
-    let corners: Vec<String> =
-        optimal.iter().map(|point| format!("{:.1},{:.1}", x(point.cost), y(point.waiting))).collect();
-    write!(text, "<polyline points=\"{}\" fill=\"none\" stroke=\"#222\"/>", corners.join(" "))
-        .expect(INFALLIBLE_WRITE);
-    for (index, (group, colour)) in front.groups().into_iter().zip(COLOURS.iter().cycle()).enumerate() {
-        for point in front.points.iter().filter(|point| point.group == group) {
-            let (radius, edge) = if point.is_on_front { (4.5, " stroke=\"#222\"") } else { (3.5, "") };
-            write!(
-                text,
-                "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"{radius}\" fill=\"{colour}\"{edge}><title>{}: {}, {} {}</title></circle>",
-                x(point.cost),
-                y(point.waiting),
-                escape_html(&point.runs.arm.name),
-                WAITING.format_value(point.waiting),
-                COST.format_value(point.cost),
-                COST.heading
-            )
-            .expect(INFALLIBLE_WRITE);
-        }
-        if index < MAX_LEGEND_ENTRIES {
-            let (y, name) = (
-                TOP + 16.0 * index as f64,
-                escape_html(&group.chars().take(MAX_LEGEND_CHARS).collect::<String>()),
-            );
-            let dot = format!("<circle cx=\"{}\" cy=\"{y}\" r=\"4\" fill=\"{colour}\"/>", RIGHT + 18.0);
-            write!(text, "{dot}<text x=\"{}\" y=\"{}\">{name}</text>", RIGHT + 27.0, y + 4.0)
-                .expect(INFALLIBLE_WRITE);
-        }
+/// Returns an axis that is just wide enough for `values`. `title_start` ends inside the unit's parentheses.
+fn fitted_axis(title_start: &str, values: Range<f64>) -> Axis {
+    let Range { start: min, end: max } = values;
+    if min > 0.0 && max / min > MAX_LINEAR_RATIO {
+        return logarithmic_axis(title_start, min..max);
     }
-    svg(title, HEIGHT, &text)
+    let spread = [max - min, max, 1.0].into_iter().find(|spread| *spread > max * 1e-6).unwrap_or(1.0);
+    let mut axis = Axis::linear(&format!("{title_start})"), min - spread * PADDING..max + spread * PADDING);
+    axis.ticks.retain(|tick| tick.value >= 0.0);
+    axis
+}
+
+fn logarithmic_axis(title_start: &str, values: Range<f64>) -> Axis {
+    let padding = (values.end / values.start).powf(PADDING);
+    Axis::logarithmic(&format!("{title_start}, log scale)"), values.start / padding..values.end * padding)
+}
+
+fn waiting_axis(front: &ParetoFront<'_>) -> WaitingAxis {
+    const TITLE_START: &str = "Waiting (% of client time";
+    let arms = front.points.iter().map(|point| point.waiting);
+    let Range { start: min, end: max } = bounds(arms.clone());
+    let objective = front.max_waiting_percent;
+    let is_near =
+        min <= objective * MAX_OBJECTIVE_RATIO && (max == 0.0 || objective <= max * MAX_OBJECTIVE_RATIO);
+    let values = arms.chain(is_near.then_some(objective));
+    let resolved = bounds(values.clone().filter(|value| *value > MIN_WAITING_PERCENT));
+    let has_unresolved = values.clone().any(|value| value <= MIN_WAITING_PERCENT);
+    if !has_unresolved || resolved.end <= resolved.start * MAX_LINEAR_RATIO {
+        let all = bounds(values);
+        // Starting at zero keeps the axis linear.
+        let start = if has_unresolved { 0.0 } else { all.start };
+        return WaitingAxis { axis: fitted_axis(TITLE_START, start..all.end), floor: 0.0 };
+    }
+    // A logarithmic axis has no zero, so the lowest values get their own tick below the others.
+    let floor = 10_f64.powf((resolved.start / 2.0).log10().floor()).max(MIN_WAITING_PERCENT);
+    let mut axis = logarithmic_axis(TITLE_START, floor..resolved.end);
+    axis.ticks.retain(|tick| tick.value > floor * 1.5);
+    axis.ticks.insert(0, Tick { value: floor, label: format!("≤{}", floor as f32) });
+    WaitingAxis { axis, floor }
 }

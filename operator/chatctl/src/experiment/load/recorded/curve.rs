@@ -123,6 +123,7 @@ impl<'a> Curve<'a> {
         };
         Ok(Recording {
             start_time: self.times.to_timestamp(points[0].time, self.start_time),
+            has_dates: self.times.has_real_dates(self.start_time),
             initial_clients: scaled(&points[0])?,
             stages: points.windows(2).map(stage).collect::<Result<_>>()?,
             notes,

@@ -51,6 +51,8 @@ impl Default for CsvOptions<'_> {
 pub(super) struct Recording {
     /// Time at which the load starts.
     pub(super) start_time: Timestamp,
+    /// Whether the date of `start_time` is from the recording. Otherwise, the date is assumed.
+    pub(super) has_dates: bool,
     /// Number of clients when the load starts.
     pub(super) initial_clients: u32,
     pub(super) stages: Stages,

@@ -190,6 +190,12 @@ impl Times {
         }
     }
 
+    /// Returns whether the times are real dates. `first_row_time` is the time of the table's first row.
+    pub(super) fn has_real_dates(&self, first_row_time: f64) -> bool {
+        // Some tools format durations as dates in 1970 or 1900.
+        self.has_dates() && first_row_time >= YEAR
+    }
+
     /// Converts a row's time in seconds to a timestamp. `first_row_time` is the time of the table's first
     /// row.
     ///
@@ -197,8 +203,7 @@ impl Times {
     pub(super) fn to_timestamp(&self, seconds: f64, first_row_time: f64) -> Timestamp {
         let monday = DEFAULT_START_TIMESTAMP.as_duration().as_secs_f64();
         let seconds = match self.origin {
-            // Some tools format durations as dates in 1970 or 1900.
-            TimeOrigin::Epoch if first_row_time >= YEAR => seconds,
+            _ if self.has_real_dates(first_row_time) => seconds,
             TimeOrigin::Midnight => monday + seconds,
             TimeOrigin::Epoch | TimeOrigin::Relative => monday + seconds - first_row_time,
         };

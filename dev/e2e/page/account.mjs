@@ -1,6 +1,21 @@
 // Scenario helpers that sign in to an account from browsers and IRC clients.
 
+import { IrcClient } from './irc-client.mjs';
+import { until } from './wait.mjs';
+
 export const PASSWORD = 'correct-horse';
+
+/** Waits until a managed account exists. A node reads its account files in the background, after it is ready. */
+export function waitForManagedAccount(world, account) {
+  return until(`the node has loaded the account ${account}`, async () => {
+    const client = new IrcClient(world.node.irc, account, PASSWORD);
+    const isSignedIn = / 001 /.test(await client.hears(/ 001 |^ERROR /));
+    if (isSignedIn) client.send('QUIT');
+    await client.hears(/^ERROR /);
+    client.close();
+    return isSignedIn;
+  });
+}
 
 /** Returns an IRC client that has joined a channel and registered its nick. */
 export async function registered(world, nick, channel) {

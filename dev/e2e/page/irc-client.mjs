@@ -20,12 +20,13 @@ export class IrcClient {
     return client;
   }
 
-  constructor(address, nick) {
+  constructor(address, nick, password) {
     this.nick = nick;
     this.#socket = net.connect(address);
     this.#socket.on('error', () => {});
     this.#socket.on('close', () => (this.#closed = true));
     this.#socket.setEncoding('utf8').on('data', (text) => this.#hear(text));
+    if (password) this.send(`PASS ${password}`);
     this.send(`NICK ${nick}`);
     this.send(`USER ${nick} 0 * :${nick}`);
   }

@@ -3,7 +3,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 
-import { PASSWORD, submitPassword } from '../account.mjs';
+import { PASSWORD, submitPassword, waitForManagedAccount } from '../account.mjs';
 import { declareHook, postToHook } from '../hook.mjs';
 import { copyLink, reads, useTool, withoutRateLimit } from '../messages.mjs';
 import { clickNotification, hasNotifications, recordNotifications } from '../notifications.mjs';
@@ -15,13 +15,15 @@ export const team = {
   async play(world) {
     const directory = path.join(world.node.folder, 'accounts');
     fs.mkdirSync(directory);
-    for (const account of ['ann', 'ben']) fs.writeFileSync(path.join(directory, account), PASSWORD);
+    const accounts = ['ann', 'ben'];
+    for (const account of accounts) fs.writeFileSync(path.join(directory, account), PASSWORD);
     await withoutRateLimit(world, {
       resumeWindow: '2s',
       accounts: { required: true, registration: false, directory, operators: ['ann'] },
       chat: { keepChannels: true, channels: [{ name: '#alerts' }] },
       hooks: [declareHook(world, '#alerts')],
     });
+    for (const account of accounts) await waitForManagedAccount(world, account);
     const ann = await signIn(world, 'ann');
     const ben = await signIn(world, 'ben');
     for (const person of [ann, ben]) {

@@ -152,9 +152,9 @@ spec:
                     type: object
                   scaleDownAfter:
                     default: 5m
-                    description: >-
-                      How long the load must stay low before the room scales down, such as 5m; at
-                      most 1h.
+                    description: |-
+                      How long the load must stay low before the room scales down, such as 5m; at most 1h. With an
+                      objective, this applies after a sudden fall in connections, and a slow decline is followed without it.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -175,9 +175,10 @@ spec:
                         1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   schedule:
-                    description: >-
-                      Weekly time windows during which the minimum number of nodes is higher than
-                      `minReplicas`.
+                    description: |-
+                      Weekly time windows during which the minimum number of nodes is higher than `minReplicas`. With an
+                      objective, the nodes are started early enough to serve when a window starts. With targets only, they are
+                      started when the window starts.
                     items:
                       description: A minimum number of nodes that applies during a recurring time window.
                       properties:

@@ -1,12 +1,14 @@
 //! Runs the built-in autoscaler. Once per second it evaluates each room that has `spec.autoscaling`, and
 //! writes the replicas through `/scale` like any other autoscaler. The scaling algorithm is in the
-//! `autoscaler` crate.
+//! `autoscaler` crate. `checkpoint.rs` stores what the algorithm has learned.
+
+mod checkpoint;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use autoscaler::{Autoscaler, Load, Objective, Observation, Policy, Targets};
@@ -41,6 +43,8 @@ const MIN_DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
 /// Such a room partitions its message history across the chat nodes, so scaling moves history between them.
 /// The cooldown keeps a fluctuating load from doing that repeatedly.
 const SPLIT_HISTORY_SCALE_DOWN_COOLDOWN: Duration = Duration::from_mins(30);
+/// Time after which a failed write of a checkpoint is retried.
+const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Autoscaler state of every autoscaled room, keyed by `namespace/name`.
 #[derive(Debug, Default)]
@@ -50,6 +54,16 @@ pub struct Autoscalers(Mutex<BTreeMap<String, RoomAutoscaler>>);
 struct RoomAutoscaler {
     autoscaler: Autoscaler,
     last_decision: Option<ScalingDecision>,
+    /// Earliest time of the next attempt to store a checkpoint.
+    next_save_at: Duration,
+}
+
+impl RoomAutoscaler {
+    /// Creates the room's autoscaler from its stored checkpoint, if it has one.
+    fn load(context: &Context, room: &ChatRoom) -> Self {
+        let autoscaler = checkpoint::load(context, room).map(Autoscaler::from_checkpoint).unwrap_or_default();
+        Self { autoscaler, ..Self::default() }
+    }
 }
 
 impl Autoscalers {
@@ -67,7 +81,10 @@ impl Autoscalers {
 
 /// Runs the autoscaling loop for all rooms until the future is dropped.
 pub async fn run(context: &Context) -> Infallible {
-    let start = Instant::now();
+    // The checkpoints are read from the cache of ConfigMaps.
+    context.caches.wait_until_ready().await;
+    // The autoscaler needs the time of day, but no jumps of the system clock.
+    let (start, start_since_epoch) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
     let mut ticks = interval(EVALUATION_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -82,7 +99,8 @@ pub async fn run(context: &Context) -> Infallible {
         let mut loads = context.caches.node_monitor.loads_by_room();
         for room in scaled {
             let nodes = loads.remove(&object_ref(room)).unwrap_or_default();
-            autoscale_room(context, room, nodes, start.elapsed()).await;
+            let now = start_since_epoch + start.elapsed();
+            autoscale_room(context, room, nodes, now).await;
         }
     }
 }
@@ -103,8 +121,7 @@ fn object_ref(room: &ChatRoom) -> ObjectRef<StoredRoom> {
 
 async fn autoscale_room(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now: Duration) {
     let now_utc = Timestamp::now();
-    let policy = policy(&room.spec).map(|policy| with_scheduled_minimum(policy, &room.spec, now_utc));
-    let Some((policy, replicas)) = policy.zip(room.spec.replicas) else { return };
+    let Some((policy, replicas)) = policy(&room.spec).zip(room.spec.replicas) else { return };
     let namespace = room.metadata.namespace.as_deref().unwrap_or_default();
     if !room.has_current_revision() || find_other_operator(&context.caches, namespace).await.is_some() {
         return;
@@ -117,9 +134,12 @@ async fn autoscale_room(context: &Context, room: &ChatRoom, nodes: Vec<Option<Lo
     let key = room_key(room);
     let (decision, last) = {
         let mut states = context.autoscalers.lock();
-        let state = states.entry(key.clone()).or_default();
+        let state = states.entry(key.clone()).or_insert_with(|| RoomAutoscaler::load(context, room));
+        let lead_time = state.autoscaler.schedule_lead_time(&policy, now);
+        let policy = with_scheduled_minimum(policy.clone(), &room.spec, now_utc, lead_time);
         (state.autoscaler.decide(&policy, &observation, now), state.last_decision.clone())
     };
+    save_checkpoint_if_due(context, room, &key, now).await;
     let to = i32::try_from(decision.replicas).unwrap_or(i32::MAX);
     if to < replicas && is_in_scale_down_cooldown(room, last.as_ref(), now_utc) {
         return;
@@ -151,6 +171,26 @@ async fn autoscale_room(context: &Context, room: &ChatRoom, nodes: Vec<Option<Lo
     context.caches.node_monitor.trigger_reconcile(object_ref(room));
     let event = events::event(EventType::Normal, "Autoscaled", "Scale", &note);
     events::publish(&context.client, room, vec![event]).await;
+}
+
+/// Stores the checkpoint of the room's autoscaler if one is due. `key` is the room's key in [`Autoscalers`].
+async fn save_checkpoint_if_due(context: &Context, room: &ChatRoom, key: &str, now: Duration) {
+    let due = {
+        let states = context.autoscalers.lock();
+        let state = states.get(key).filter(|state| now >= state.next_save_at);
+        state.and_then(|state| state.autoscaler.due_checkpoint(now))
+    };
+    let Some(due) = due else { return };
+    let result = checkpoint::save(context, room, &due).await;
+    let mut states = context.autoscalers.lock();
+    let Some(state) = states.get_mut(key) else { return };
+    match result {
+        Ok(()) => state.autoscaler.mark_saved(&due),
+        Err(error) => {
+            state.next_save_at = now + CHECKPOINT_RETRY_INTERVAL;
+            tracing::warn!(room = key, %error, "failed to store the autoscaler's checkpoint");
+        }
+    }
 }
 
 /// Returns whether the room was scaled up too recently to be scaled down. Only rooms that partition their
@@ -249,12 +289,18 @@ pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
     })
 }
 
-/// Raises the policy's minimum replica count to the value that the room's schedule sets for `now`. The result
-/// never exceeds the policy's maximum.
-pub fn with_scheduled_minimum(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Policy {
+/// Raises the policy's minimum replica count to the value that the room's schedule sets for `now` or within
+/// `lead_time` after it. The result never exceeds the policy's maximum.
+fn with_scheduled_minimum(
+    mut policy: Policy,
+    spec: &ChatRoomSpec,
+    now: Timestamp,
+    lead_time: Duration,
+) -> Policy {
     let schedule = spec.autoscaling.as_ref().map_or(&[][..], |autoscaling| &autoscaling.schedule);
     // An invalid schedule is ignored here, because validation reports it.
-    let minimum = Schedule::parse(schedule).map_or(0, |schedule| schedule.min_replicas_at(now));
+    let minimum =
+        Schedule::parse(schedule).map_or(0, |schedule| schedule.min_replicas_during(now, now + lead_time));
     policy.min = policy.min.max(minimum).min(policy.max);
     policy
 }
@@ -369,7 +415,7 @@ mod tests {
         let min = |replicas: u32, now: &str| {
             let autoscaling = json!({"minReplicas": 2, "maxReplicas": 8, "connectionsPerNode": 500, "schedule": [entry(replicas)]});
             let spec = autoscaled(&stateless, &autoscaling).spec;
-            with_scheduled_minimum(policy(&spec).unwrap(), &spec, now.parse().unwrap()).min
+            with_scheduled_minimum(policy(&spec).unwrap(), &spec, now.parse().unwrap(), Duration::ZERO).min
         };
         assert_eq!(min(5, "2026-01-07T12:00:00Z"), 2);
         assert_eq!(min(5, "2026-01-07T18:00:00Z"), 5);

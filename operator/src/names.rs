@@ -110,6 +110,9 @@ pub const ACCEPT_DATA_LOSS_ANNOTATION: &str = "chatroom.dev/accept-data-loss";
 /// Annotation on a room's ConfigMap that holds a copy of `status.data` and `status.dataLoss`.
 pub const DATA_RECORD_ANNOTATION: &str = "chatroom.dev/data-record";
 
+/// Annotation on a room's ConfigMap that holds what the built-in autoscaler has learned about the load.
+pub const AUTOSCALER_CHECKPOINT_ANNOTATION: &str = "chatroom.dev/autoscaler-checkpoint";
+
 /// Annotation on the backup CronJob that records a reduction of the backup retention while it waits for its
 /// grace period.
 ///

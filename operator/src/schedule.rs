@@ -1,7 +1,7 @@
 //! Weekly schedule of a room's minimum replicas.
 
 use k8s_openapi::jiff::{
-    Timestamp,
+    Timestamp, ToSpan,
     civil::{Time, Weekday},
     tz::TimeZone,
 };
@@ -28,11 +28,11 @@ impl Schedule {
         spec.iter().enumerate().map(entry).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns the minimum replica count that the schedule requires at `now`, or 0 if no entry is active. If
-    /// entries overlap, the highest count applies.
-    pub fn min_replicas_at(&self, now: Timestamp) -> u32 {
-        let current = self.0.iter().filter(|entry| entry.contains(now));
-        current.map(|entry| entry.min_replicas).max().unwrap_or_default()
+    /// Returns the highest minimum replica count that the schedule requires at any time from `start` to `end`,
+    /// or 0 if no entry is active.
+    pub fn min_replicas_during(&self, start: Timestamp, end: Timestamp) -> u32 {
+        let active = self.0.iter().filter(|entry| entry.contains(start) || entry.starts_between(start, end));
+        active.map(|entry| entry.min_replicas).max().unwrap_or_default()
     }
 }
 
@@ -56,14 +56,27 @@ impl Entry {
         })
     }
 
+    fn starts_on(&self, day: Weekday) -> bool {
+        self.days.is_empty() || self.days.contains(&day)
+    }
+
     fn contains(&self, now: Timestamp) -> bool {
         let local = now.to_zoned(self.time_zone.clone());
         let (time, today) = (local.time(), local.weekday());
-        let starts_on = |day: Weekday| self.days.is_empty() || self.days.contains(&day);
         if self.from < self.to {
-            return starts_on(today) && self.from <= time && time < self.to;
+            return self.starts_on(today) && self.from <= time && time < self.to;
         }
-        (starts_on(today) && self.from <= time) || (starts_on(today.previous()) && time < self.to)
+        (self.starts_on(today) && self.from <= time) || (self.starts_on(today.previous()) && time < self.to)
+    }
+
+    /// Returns whether the entry's window starts after `start`, and no later than `end`.
+    fn starts_between(&self, start: Timestamp, end: Timestamp) -> bool {
+        let (start, end) = (self.time_zone.to_datetime(start), self.time_zone.to_datetime(end));
+        // The schedule repeats every week, so eight days contain the next start.
+        let dates = start.date().series(1.day()).take(8).take_while(|date| *date <= end.date());
+        let mut starts =
+            dates.filter(|date| self.starts_on(date.weekday())).map(|date| date.to_datetime(self.from));
+        starts.any(|window_start| start < window_start && window_start <= end)
     }
 }
 
@@ -115,7 +128,24 @@ mod tests {
             ("2026-01-11T02:00:00Z", 0),
             ("2026-01-11T22:30:00Z", 0),
         ] {
-            assert_eq!(schedule.min_replicas_at(time.parse().unwrap()), minimum, "{time}");
+            let time = time.parse().unwrap();
+            assert_eq!(schedule.min_replicas_during(time, time), minimum, "{time}");
+        }
+    }
+
+    #[test]
+    fn a_period_includes_the_windows_that_start_within_it() {
+        let schedule =
+            schedule(json!([{"from": "00:05", "to": "00:06", "days": ["Sun"], "minReplicas": 9}])).unwrap();
+        for (start, minutes, minimum) in [
+            ("2026-01-10T23:55:00Z", 9, 0),
+            ("2026-01-10T23:55:00Z", 10, 9),
+            ("2026-01-10T23:55:00Z", 15, 9),
+            ("2026-01-11T00:06:00Z", 15, 0),
+            ("2026-01-11T23:55:00Z", 15, 0),
+        ] {
+            let start: Timestamp = start.parse().unwrap();
+            assert_eq!(schedule.min_replicas_during(start, start + minutes.minutes()), minimum, "{start}");
         }
     }
 

@@ -53,10 +53,10 @@ pub(crate) fn fuzz_recorded_load(input: &[u8]) {
     let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
     crate::irc::assert_round_trip::<Span>(&text);
     let check = |recording: recorded::Recording| {
-        let recorded::Recording { start_time, initial_clients, stages, notes } = recording;
+        let recorded::Recording { start_time, initial_clients, stages, notes, has_dates } = recording;
         assert!(
             (1..text.split(['\n', '\r']).count()).contains(&stages.len()),
-            "{initial_clients} clients at {start_time}"
+            "{initial_clients} clients at {start_time}, with dates: {has_dates}"
         );
         let duration: Duration = stages.iter().map(|(duration, _)| *duration).sum();
         assert!(u64::try_from(duration.as_millis()).is_ok());

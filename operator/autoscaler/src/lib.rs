@@ -19,21 +19,17 @@ mod window;
 use std::time::Duration;
 
 pub use balance::{ClientMove, REBALANCE_INTERVAL, Rebalance};
-pub use objective::Objective;
+pub use objective::{Checkpoint, Objective};
 pub use recommendation::{Load, Targets};
 pub use saturation::Saturation;
 
 use objective::ObjectiveScaler;
 use targets::TargetScaler;
 
-/// Suffix for the explanation of a scaling decision, added when a missing node or an unhealthy room prevents
-/// a scale-down.
-const SCALE_DOWN_BLOCKED_REASON: &str = "; not scaling down while a node is missing or the room is unhealthy";
-
 /// The autoscaling settings of a room.
 ///
 /// A room scales to meet a service level `objective`, per-node load `targets`, or both. The fields from
-/// `targets` onwards do not affect scaling by `objective`.
+/// `targets` to `scale_up_window` do not affect scaling by `objective`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     pub min: u32,
@@ -54,7 +50,8 @@ pub struct Policy {
     pub headroom_percent: u32,
     /// Scale-up stabilization window: how long the load must stay high before the room scales up.
     pub scale_up_window: Duration,
-    /// Scale-down stabilization window: how long the load must stay low before the room scales down.
+    /// Scale-down stabilization window: how long the load must stay low before the room scales down. With
+    /// an `objective`, it applies only after a sudden fall of the load.
     pub scale_down_window: Duration,
 }
 
@@ -100,12 +97,37 @@ pub struct Autoscaler {
 }
 
 impl Autoscaler {
+    /// Creates an autoscaler that continues with what an earlier autoscaler of the room has learned.
+    pub fn from_checkpoint(checkpoint: Checkpoint) -> Self {
+        Self { by_objective: Some(Box::new(ObjectiveScaler::from_checkpoint(checkpoint))), ..Self::default() }
+    }
+
+    /// Returns a checkpoint if one should be stored now. Call [`Self::mark_saved`] once it is stored.
+    ///
+    /// A checkpoint is due at most once an hour, and only if the autoscaler has learned something significant
+    /// since the previous checkpoint.
+    pub fn due_checkpoint(&self, now: Duration) -> Option<Checkpoint> {
+        self.by_objective.as_ref()?.due_checkpoint(now)
+    }
+
+    /// Records that `checkpoint` has been stored.
+    pub fn mark_saved(&mut self, checkpoint: &Checkpoint) {
+        self.by_objective.get_or_insert_default().mark_saved(checkpoint);
+    }
+
+    /// Returns how long before a scheduled minimum begins its nodes should be requested.
+    ///
+    /// This is zero for a policy without an objective, for which the start time of nodes is not measured.
+    pub fn schedule_lead_time(&self, policy: &Policy, now: Duration) -> Duration {
+        let scaler = self.by_objective.as_ref().filter(|_| policy.objective.is_some());
+        scaler.map_or(Duration::ZERO, |scaler| scaler.lead_time(now))
+    }
+
     /// Records `observation` and returns the desired replica count.
     ///
-    /// `now` is a monotonic time, measured from an arbitrary fixed origin.
+    /// `now` is the time since the Unix epoch. It must never decrease.
     pub fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
         let Some(objective) = &policy.objective else {
-            self.by_objective = None;
             return self.by_targets.decide(policy, observation, now);
         };
         let by_objective =
@@ -142,6 +164,11 @@ impl Observation {
     pub fn count_nodes_and_connections(&self) -> (u32, u64) {
         self.accepting_nodes()
             .fold((0, 0), |(nodes, connections), load| (nodes + 1, connections + u64::from(load.connections)))
+    }
+
+    /// Returns the number of connections on all nodes, including nodes that are draining.
+    fn total_connections(&self) -> u64 {
+        self.nodes.iter().flatten().map(|load| u64::from(load.connections)).sum()
     }
 
     fn saturation(&self, policy: &Policy) -> Saturation {

@@ -9,12 +9,15 @@
 use std::time::Duration;
 
 use crate::{
-    Decision, Observation, Policy, SCALE_DOWN_BLOCKED_REASON, Saturation,
+    Decision, Observation, Policy, Saturation,
     forecast::TrendForecaster,
     recommendation::{self, Recommendation},
     window::Window,
 };
 
+/// Suffix for the explanation of a scaling decision, added when a missing node or an unhealthy room prevents
+/// a scale-down.
+const SCALE_DOWN_BLOCKED_REASON: &str = "; not scaling down while a node is missing or the room is unhealthy";
 /// Period over which the scale-up rate limit, [`scale_up_limit`], applies.
 const SCALE_UP_PERIOD: Duration = Duration::from_secs(15);
 /// Period over which the scale-down rate limit, [`scale_down_limit`], applies.

@@ -1,9 +1,9 @@
-//! A sliding time window of recent values.
+//! Sliding time windows of recent values.
 
 use std::{collections::VecDeque, time::Duration};
 
 /// Maximum expected interval between two observations. A longer interval counts as a gap in the load history.
-const MAX_GAP: Duration = Duration::from_secs(10);
+pub(crate) const MAX_GAP: Duration = Duration::from_secs(10);
 
 /// A sliding window of timestamped values.
 ///
@@ -46,5 +46,20 @@ impl<T: Copy + PartialEq> Window<T> {
     /// Returns whether the recorded history reaches back at least `window` from `now`.
     pub(crate) fn covers(&self, window: Duration, now: Duration) -> bool {
         self.0.front().is_some_and(|first| now.saturating_sub(first.from) >= window)
+    }
+}
+
+/// The maximum of the values in a sliding time window, computed with a monotonic queue.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SlidingMax<T>(VecDeque<(Duration, T)>);
+
+impl<T: Copy + PartialOrd> SlidingMax<T> {
+    /// Appends `value` at time `now`, and returns the maximum of the values within `window` before `now`.
+    pub(crate) fn push(&mut self, value: T, now: Duration, window: Duration) -> T {
+        while self.0.pop_back_if(|(_, older)| *older <= value).is_some() {}
+        let start = now.saturating_sub(window);
+        while self.0.pop_front_if(|(at, _)| *at < start).is_some() {}
+        self.0.push_back((now, value));
+        self.0[0].1
     }
 }

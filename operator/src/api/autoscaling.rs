@@ -74,7 +74,9 @@ pub struct Autoscaling {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub look_ahead: Option<DurationText>,
 
-    /// Weekly time windows during which the minimum number of nodes is higher than `minReplicas`.
+    /// Weekly time windows during which the minimum number of nodes is higher than `minReplicas`. With an
+    /// objective, the nodes are started early enough to serve when a window starts. With targets only, they are
+    /// started when the window starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50))]
     pub schedule: Vec<ScheduledMinimum>,
@@ -88,7 +90,8 @@ pub struct Autoscaling {
     #[serde(default = "zero_duration")]
     pub scale_up_after: DurationText,
 
-    /// How long the load must stay low before the room scales down, such as 5m; at most 1h.
+    /// How long the load must stay low before the room scales down, such as 5m; at most 1h. With an
+    /// objective, this applies after a sudden fall in connections, and a slow decline is followed without it.
     #[serde(default = "five_minutes")]
     pub scale_down_after: DurationText,
 
@@ -99,8 +102,8 @@ pub struct Autoscaling {
 
 /// Service level objective that the autoscaler aims to meet.
 ///
-/// Scaling by this objective ignores `headroomPercent`, `lookAhead`, `scaleUpAfter` and `scaleDownAfter`,
-/// which apply only to per-node targets.
+/// Scaling by this objective ignores `headroomPercent`, `lookAhead` and `scaleUpAfter`, which apply only to
+/// per-node targets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalingObjective {

@@ -141,12 +141,17 @@ fn ensure_no_scale_down(history: &ReplicaHistory, start: Instant, when: &str) ->
     Ok(())
 }
 
-/// Deletes the operator's pod, and checks that the size of the room stays within one node. Returns the sizes.
-async fn restart_operator(room: &Room<'_>, history: &ReplicaHistory) -> Result<Vec<u64>> {
-    let start = Instant::now();
+pub(super) async fn delete_operator_pod(room: &Room<'_>) -> Result<()> {
     let delete = ["delete", "pod", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_SELECTOR];
     let deleted = room.cluster.kubectl(&[&delete[..], &["--output=name"]].concat()).await?;
     ensure!(deleted.contains("pod/"), "no pod of the operator was found");
+    Ok(())
+}
+
+/// Deletes the operator's pod, and checks that the size of the room stays within one node. Returns the sizes.
+async fn restart_operator(room: &Room<'_>, history: &ReplicaHistory) -> Result<Vec<u64>> {
+    let start = Instant::now();
+    delete_operator_pod(room).await?;
     sleep(WATCH_AFTER_RESTART).await;
     let sizes = sizes_since(history, start)?;
     ensure!(

@@ -4,6 +4,7 @@
 //! earlier scenarios of its track, in which rooms are created, used, broken, changed and deleted.
 
 mod accounts;
+mod autoscaler_checkpoint;
 mod autoscaler_safety;
 mod bad_week;
 mod check_pod;
@@ -229,8 +230,11 @@ scenarios! {
     many_rooms::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
     external_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
     external_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
-    autoscaler_safety::objective_keeps_nodes_through_outages [Long] "a room with an objective keeps its nodes while all clients are cut off for two minutes and across a restart of the operator, and shrinks once the clients stay away",
     split_history::room_holds_more_than_a_volume [Long] "a room whose history is 1.5 times a volume grows from 7 to 9 nodes, refuses to shrink to 3, loses a machine, and is backed up and restored",
+    }
+    Autoscaler {
+    autoscaler_safety::objective_keeps_nodes_through_outages [Long] "a room with an objective keeps its nodes while all clients are cut off for two minutes and across a restart of the operator, and shrinks once the clients stay away",
+    autoscaler_checkpoint::autoscaler_remembers_across_restarts [Long] "the operator stores what an autoscaler has learned, and after a restart it scales the room for a rush of earlier days",
     }
     BadWeek {
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, an S3 outage, a quota and a lost store: all data is retained or restored, and no condition wrongly reports success",

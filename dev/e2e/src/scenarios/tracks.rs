@@ -50,6 +50,8 @@ pub enum Track {
     /// Scenarios that use the whole cluster or install an autoscaler. They start after all concurrently
     /// running scenarios have finished.
     Scale,
+    /// Scenarios that restart the operator while a room is autoscaled.
+    Autoscaler,
     /// One long scenario that simulates a series of incidents, including operator rollbacks.
     BadWeek,
     /// Scenarios that replace the installed operator. They run after all other scenarios.
@@ -68,6 +70,8 @@ pub enum Stage {
     /// Scenarios at large scale: a thousand rooms, external autoscalers, and a message history larger than
     /// one volume.
     Scale,
+    /// Scenarios that wait for the timers of the built-in autoscaler.
+    Autoscaler,
     /// Scenarios that test alternative installation methods.
     Installations,
     /// A sequence of configuration mistakes and outages that a room must survive without losing data.
@@ -92,6 +96,7 @@ impl Track {
         match self {
             Self::SetUp => true,
             Self::Scale => stage == Stage::Scale,
+            Self::Autoscaler => stage == Stage::Autoscaler,
             Self::BadWeek => stage == Stage::BadWeek,
             Self::Installations => stage == Stage::Installations,
             Self::Stateless | Self::Stateful => stage == Stage::MultiNode,
@@ -101,7 +106,7 @@ impl Track {
 
     pub fn namespace(self) -> &'static str {
         match self {
-            Self::SetUp | Self::SingleNode | Self::Scale | Self::Installations => "e2e",
+            Self::SetUp | Self::SingleNode | Self::Scale | Self::Autoscaler | Self::Installations => "e2e",
             Self::BadWeek => super::bad_week::NAMESPACE,
             Self::Stateless => "e2e-plaza",
             Self::Stateful => "e2e-forum",
@@ -243,6 +248,7 @@ pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<RunSummar
         world.pauses.extend(ended.pauses);
     }
     times.extend(run.run_track(Track::Scale, world).await);
+    times.extend(run.run_track(Track::Autoscaler, world).await);
     times.extend(run.run_track(Track::BadWeek, &mut world.for_namespace(Track::BadWeek.namespace())).await);
     times.extend(run.run_track(Track::Installations, world).await);
 

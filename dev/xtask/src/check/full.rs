@@ -63,6 +63,9 @@ pub(super) enum Part {
     /// Run the end-to-end tests for scalability: a thousand rooms, external autoscalers, and a room that
     /// outgrows its volumes. Uses the latest Kubernetes version.
     Scale,
+    /// Run the end-to-end tests of the built-in autoscaler that wait for its real timers: an outage of all clients,
+    /// and restarts of the operator. Uses the latest Kubernetes version.
+    Autoscaler,
     /// Run the end-to-end tests for installing, upgrading and restoring. Uses the latest Kubernetes version.
     Installations,
     /// Run the end-to-end tests which check that no data is lost through administrator mistakes, outages or a
@@ -108,6 +111,7 @@ fn run_part(runner: &Runner, part: Part) -> Result<()> {
         Part::Rooms => in_newest_cluster(runner, "rooms", &[]),
         Part::MultiNode => in_newest_cluster(runner, "multi-node", &[]),
         Part::Scale => in_newest_cluster(runner, "scale", &[]),
+        Part::Autoscaler => in_newest_cluster(runner, "autoscaler", &[]),
         Part::Installations => in_newest_cluster(runner, "installations", &[]),
         Part::BadWeek => {
             let sources = runner.run(

@@ -9,7 +9,7 @@ use crate::Observation;
 const DEFAULT_START_TIME: Duration = Duration::from_secs(90);
 /// Maximum node start time that is recorded. A slower start is ignored, because it probably waited for manual
 /// action such as a quota increase.
-const MAX_START_TIME: Duration = Duration::from_secs(15 * 60);
+pub(super) const MAX_START_TIME: Duration = Duration::from_secs(15 * 60);
 const MAX_MEASUREMENTS: usize = 10;
 
 #[derive(Clone, Debug, Default)]
@@ -18,9 +18,19 @@ pub(super) struct StartTimeEstimator {
     pending_scale_ups: VecDeque<(u32, Duration)>,
     replicas: Option<u32>,
     measured: VecDeque<Duration>,
+    /// Time of the first measurement. It is zero if the estimator started from an earlier estimate.
+    first_measured_at: Duration,
 }
 
 impl StartTimeEstimator {
+    /// Creates an estimator that starts from an earlier estimate, if there is one.
+    pub(super) fn new(measured: Option<Duration>) -> Self {
+        Self {
+            measured: measured.map(|time| time.min(MAX_START_TIME)).into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn observe(&mut self, observation: &Observation, now: Duration) {
         let replicas = observation.replicas;
         self.pending_scale_ups.retain(|(requested, _)| *requested <= replicas);
@@ -35,6 +45,9 @@ impl StartTimeEstimator {
             self.pending_scale_ups.pop_front_if(|(requested, _)| *requested as usize <= serving)
         {
             if now - at <= MAX_START_TIME {
+                if self.measured.is_empty() {
+                    self.first_measured_at = now;
+                }
                 self.measured.push_front(now - at);
                 self.measured.truncate(MAX_MEASUREMENTS);
             }
@@ -46,11 +59,25 @@ impl StartTimeEstimator {
         self.replicas = None;
     }
 
-    /// Returns how long a new chat node is expected to take to start.
+    /// Returns the longest of the recently measured start times, or `None` if no start has been measured.
     ///
-    /// This is the maximum of the recent measurements, because the next pod may also have to wait for a new
-    /// Kubernetes node.
+    /// The maximum is used because the next pod may also have to wait for a new Kubernetes node.
+    pub(super) fn measured(&self) -> Option<Duration> {
+        self.measured.iter().copied().max()
+    }
+
+    /// Returns how long a new chat node is expected to take to start.
     pub(super) fn estimate(&self) -> Duration {
-        self.measured.iter().copied().max().unwrap_or(DEFAULT_START_TIME)
+        self.measured().unwrap_or(DEFAULT_START_TIME)
+    }
+
+    /// Returns a start time that a node is unlikely to exceed: twice the measured time, or [`MAX_START_TIME`]
+    /// if no start has been measured.
+    ///
+    /// The first measurement takes effect with a delay. Otherwise, the nodes that were requested early for a
+    /// schedule would be released again as soon as they had started.
+    pub(super) fn upper_estimate(&self, now: Duration) -> Duration {
+        let measured = self.measured().filter(|_| now > self.first_measured_at + MAX_START_TIME);
+        measured.map_or(MAX_START_TIME, |measured| 2 * measured)
     }
 }

@@ -101,10 +101,10 @@ fn a_constant_load_gets_little_headroom_and_a_stable_replica_count() {
 fn after_a_restart_the_room_keeps_its_nodes_for_a_while() {
     let mut room = Room::new(5_000, 0.1, 0);
     let size = room.size();
-    room.run_for(390, |_| 1_000);
+    room.run_for(299, |_| 1_000);
     assert_eq!(room.size(), size);
     room.run_for(60, |_| 1_000);
-    assert!((12..=20).contains(&room.size()), "still cautious: {}", room.size());
+    assert!((11..=13).contains(&room.size()), "{}", room.size());
 }
 
 #[test]
@@ -122,14 +122,14 @@ fn an_unhealthy_room_does_not_scale_down() {
 
 #[test]
 fn the_forecast_horizon_follows_the_measured_start_time() {
-    for (start_secs, seconds) in [(20, "in 19 s"), (300, "in 299 s")] {
+    for (start_secs, seconds) in [(20, "within 29 s"), (300, "within 309 s")] {
         let mut room = Room { start_secs, ..Room::new(2_000, 0.1, 0) };
         room.run_for(HOUR, |second| 2_000 + 2 * second as u32);
         room.waited = 0;
         room.run_for(HOUR, |second| 9_200 + 2 * second as u32);
         let reason = &room.changes.last().unwrap().reason;
         assert!(reason.contains(seconds) && reason.contains("at most 0.1% waiting"), "{reason}");
-        assert!(room.waited == 0 && room.size() <= 185, "{} waited, {} nodes", room.waited, room.size());
+        assert!(room.waited == 0 && room.size() <= 190, "{} waited, {} nodes", room.waited, room.size());
     }
 }
 
@@ -159,15 +159,16 @@ fn a_full_room_scales_up_until_all_clients_are_connected() {
 }
 
 #[test]
-fn a_huge_burst_is_absorbed_in_three_scale_ups_and_its_nodes_are_soon_released() {
+fn a_huge_burst_is_absorbed_within_the_size_cap_and_its_nodes_are_soon_released() {
     let mut room = Room::new(50, 0.1, 0);
     room.run_for(HOUR, |_| 50);
-    room.run_for(290, |_| 2_200);
+    // The size cap allows 3, 6, 11, 18 and then 29 nodes, and each step takes one start time.
+    room.run_for(5 * 95, |_| 2_200);
     room.waited = 0;
     room.run_for(HOUR, |_| 2_200);
     assert_eq!(room.waited, 0, "{:?}", room.changes);
     room.run_for(900, |_| 50);
-    assert!(room.size() <= 3, "{} nodes", room.size());
+    assert!(room.size() <= 4, "{} nodes", room.size());
 }
 
 #[test]
@@ -233,4 +234,19 @@ fn a_delay_limit_that_is_never_exceeded_has_no_effect() {
         room.changes
     };
     assert_eq!(changes(Some(50)), changes(None));
+}
+
+#[test]
+fn a_stored_checkpoint_provides_the_start_time_and_the_daily_rush() {
+    // A rush from 100 to 1,000 clients at 00:10 on the first two days. The unknown key is skipped.
+    let stored =
+        r#"{"savedAt":90000,"nodeStartSeconds":30,"rushes":{"2":[100,1000],"290":[100,1000]},"later":1}"#;
+    let autoscaler = Autoscaler::from_checkpoint(serde_json::from_str(stored).unwrap());
+    let mut room = Room { autoscaler, now: 48 * HOUR, ..Room::new(100, 0.1, 0) };
+    room.run_for(555, |_| 100);
+    assert_eq!(room.size(), 2);
+    room.run_for(15, |_| 100);
+    assert_eq!(room.size(), 11);
+    let reason = &room.changes[0].reason;
+    assert!(reason.contains("1000 expected within 40 s (as on earlier days)"), "{reason}");
 }

@@ -27,6 +27,11 @@ pub(crate) struct CalendarClock {
 }
 
 impl CalendarClock {
+    /// Returns the start of the load as a time since the Unix epoch, or zero for an earlier start.
+    pub(crate) fn start_since_epoch(&self) -> Duration {
+        self.start.as_duration().try_into().unwrap_or_default()
+    }
+
     pub(crate) fn at(&self, time: Duration) -> Timestamp {
         self.start.saturating_add(time * self.speed).unwrap_or(Timestamp::MAX)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use autoscaler::{Autoscaler, Decision, Load, Observation, Policy};
+use autoscaler::{Autoscaler, Checkpoint, Decision, Load, Observation, Policy};
 use elasticity::{
     controller::{Controller, OPERATOR_DOWNTIME, explained_decision},
     demand::Demand,
@@ -48,6 +48,8 @@ pub(crate) enum Scaling {
 /// The operator's autoscaler, run by chatctl.
 pub(crate) struct BuiltInScaling {
     autoscaler: Autoscaler,
+    /// The latest checkpoint, which the operator would have stored in the cluster.
+    checkpoint: Option<Checkpoint>,
     policy: Policy,
     /// Minimum number of chat nodes outside of the schedule.
     min: u32,
@@ -98,7 +100,8 @@ impl Trial<'_> {
                 let deliveries = (f64::from(clients) * experiment.load.messages_per_second).round() as u32;
                 let for_load =
                     policy.initial_replicas(Load { connections: clients, deliveries, ..Load::default() });
-                for_load.max(schedule.min_replicas_at(experiment.load.clock.at(Duration::ZERO)))
+                let start = experiment.load.clock.at(Duration::ZERO);
+                for_load.max(schedule.min_replicas_during(start, start))
             }
             Scaler::Hpa(hpa) => match hpa.target {
                 Target::ConnectionsPerNode(target) => clients.div_ceil(target),
@@ -135,6 +138,7 @@ impl Trial<'_> {
             Scaler::Fixed | Scaler::BuiltIn { is_dry_run: true, .. } => Scaling::None,
             Scaler::BuiltIn { policy, schedule, .. } => Scaling::BuiltIn(Box::new(BuiltInScaling {
                 autoscaler: Autoscaler::default(),
+                checkpoint: None,
                 policy: policy.clone(),
                 min: policy.min,
                 schedule: schedule.clone(),
@@ -182,13 +186,22 @@ impl BuiltInScaling {
             return keep_replicas(observation);
         }
         let Self { autoscaler, policy, min, schedule, clock, .. } = self;
-        policy.min = schedule.min_replicas_at(clock.at(now)).clamp(*min, policy.max);
-        autoscaler.decide(policy, observation, now)
+        // The autoscaler runs in real time, even if the load is sped up.
+        let since_epoch = clock.start_since_epoch() + now;
+        let lead_time = autoscaler.schedule_lead_time(policy, since_epoch);
+        policy.min =
+            schedule.min_replicas_during(clock.at(now), clock.at(now + lead_time)).clamp(*min, policy.max);
+        let decision = autoscaler.decide(policy, observation, since_epoch);
+        if let Some(checkpoint) = autoscaler.due_checkpoint(since_epoch) {
+            autoscaler.mark_saved(&checkpoint);
+            self.checkpoint = Some(checkpoint);
+        }
+        decision
     }
 
     /// Discards the state that the operator holds in memory, and pauses decisions while the operator is down.
     fn restart(&mut self, now: Duration) {
-        self.autoscaler = Autoscaler::default();
+        self.autoscaler = self.checkpoint.clone().map(Autoscaler::from_checkpoint).unwrap_or_default();
         self.resumes_at = now + OPERATOR_DOWNTIME;
     }
 }

@@ -126,3 +126,35 @@ fn an_hpa_on_the_total_counts_the_connections_of_a_draining_node() {
     let per_pod = recording(load, &arm.replace("maxReplicas", "metricType: Pods, maxReplicas"), &rollout);
     assert_eq!(per_pod.decisions[0].to, 1, "a per-pod metric omits the draining node");
 }
+
+#[test]
+fn with_an_objective_the_nodes_of_a_schedule_serve_when_it_starts() {
+    let load = "{start: 200, stages: [{duration: 1h, target: 200}, {duration: 0s, target: 900}, {duration: 1h, target: 900}, \
+                {duration: 10m, target: 200}, {duration: 50m, target: 200}, {duration: 0s, target: 900}, {duration: 10m, target: 900}]}";
+    let schedule =
+        "[{from: '01:00', to: '02:00', minReplicas: 10}, {from: '03:00', to: '04:00', minReplicas: 10}]";
+    let arm = format!(
+        "room: {{autoscaling: {{maxReplicas: 10, objective: {{waitingPercent: 0.1}}, schedule: {schedule}}}}}"
+    );
+    let recording = recording(load, &arm, &["nodeStart: {median: 5m}"]);
+    assert_eq!(recording.summary.waiting_percent, 0.0);
+    let scale_ups = recording.decisions.iter().filter(|decision| decision.to == 10);
+    let lead_minutes: Vec<f64> =
+        scale_ups.map(|decision| (60.0 - decision.seconds / 60.0 % 60.0).round()).collect();
+    assert_eq!(lead_minutes, [15.0, 10.0], "the second lead time is twice the measured start time");
+}
+
+#[test]
+fn a_restarted_autoscaler_remembers_the_daily_rush() {
+    let day = "{duration: 1h, target: 200}, {duration: 1m, target: 800}, {duration: 59m, target: 800}, \
+               {duration: 1h, target: 200}";
+    let night = "{duration: 21h, target: 200}";
+    let load = format!("{{start: 200, stages: [{day}, {night}, {day}, {night}, {day}]}}");
+    let arm = "room: {autoscaling: {maxReplicas: 20, objective: {waitingPercent: 0.1}}}";
+    let recording = recording(&load, arm, &["faults: [{at: 47h, restartOperator: true}]"]);
+    let expected = recording.decisions.iter().find(|decision| decision.reason.contains("as on earlier days"));
+    assert!(
+        expected.is_some_and(|decision| decision.seconds < 49.0 * 3_600.0 && decision.to > 8),
+        "{expected:?}"
+    );
+}

@@ -9,6 +9,7 @@
 //! - Forecasts: from the recent load (`forecaster.rs`), and from earlier days (`seasonal.rs`).
 //! - The headroom for the objective (`headroom.rs`), and the resulting number of nodes (`sizing.rs`).
 //! - What delays a scale-down: sudden falls of the load (`falls.rs`), and hysteresis (`hysteresis.rs`).
+//!   `fluctuation.rs` decides which changes of the load are significant.
 //! - What survives a restart of the operator (`checkpoint.rs`).
 //!
 //! Constants without a stated source were tuned on public load traces and synthetic curves; see
@@ -17,6 +18,7 @@
 mod checkpoint;
 mod demand;
 mod falls;
+mod fluctuation;
 mod forecaster;
 mod headroom;
 mod hysteresis;
@@ -33,6 +35,7 @@ use self::{
     checkpoint::CheckpointTracker,
     demand::DemandEstimator,
     falls::FallDetector,
+    fluctuation::Fluctuation,
     forecaster::Forecaster,
     headroom::HeadroomPlanner,
     hysteresis::Hysteresis,
@@ -76,6 +79,7 @@ impl Objective {
 /// Autoscaler state for one room that is scaled to meet a waiting-time [`Objective`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectiveScaler {
+    fluctuation: Fluctuation,
     falls: FallDetector,
     demand: DemandEstimator,
     peak_demand: SlidingMax<f64>,
@@ -91,6 +95,10 @@ pub(crate) struct ObjectiveScaler {
     recent_targets: SlidingMax<u32>,
     checkpoint_tracker: CheckpointTracker,
     last_observed: Option<Duration>,
+    /// End of the stabilization window after the start of the observations.
+    starting_until: Duration,
+    /// Whether the room was less than half full in that window, and has not been full since.
+    may_have_started_in_outage: bool,
 }
 
 impl ObjectiveScaler {
@@ -105,7 +113,7 @@ impl ObjectiveScaler {
             self.start_observing(policy, now);
         }
         let is_full = is_full(observation, policy);
-        self.observe(policy, observation, is_full, now);
+        self.observe(policy, objective, observation, is_full, now);
         let requirement = self.requirement(objective, is_full, now);
 
         let clients_per_node = self.node_capacity.clients(policy.max_connections);
@@ -131,6 +139,7 @@ impl ObjectiveScaler {
     /// The load may have fallen suddenly in the meantime, so the room keeps its nodes as it does after a fall.
     fn start_observing(&mut self, policy: &Policy, now: Duration) {
         self.falls.start_stabilization(policy, now);
+        self.starting_until = now + policy.scale_down_window;
         self.demand = DemandEstimator::default();
         self.forecaster.clear_history();
         self.seasonal.clear_current_slot();
@@ -144,15 +153,36 @@ impl ObjectiveScaler {
     }
 
     /// Updates all estimates and forecasts with `observation`.
-    fn observe(&mut self, policy: &Policy, observation: &Observation, is_full: bool, now: Duration) {
+    fn observe(
+        &mut self,
+        policy: &Policy,
+        objective: &Objective,
+        observation: &Observation,
+        is_full: bool,
+        now: Duration,
+    ) {
         self.start_time.observe(observation, now);
         self.node_capacity.observe(observation, policy.max_connections, is_full, now);
-        let clients = self.falls.observe(policy, observation, now);
-        let fluctuation = self.falls.fluctuation();
+        self.fluctuation.observe(observation.total_connections() as f64, now);
+        let fluctuation = &self.fluctuation;
+        let clients = self.falls.observe(policy, observation, fluctuation, now);
         let steps = self.demand.observe(clients, observation, is_full, fluctuation, now);
         let Some(demand) = steps.last().map(|step| step.demand) else { return };
         let horizon = self.horizon();
         let clients_per_node = self.node_capacity.clients(policy.max_connections);
+
+        // If the autoscaler started during an outage, the returning clients are neither a surge nor a rush.
+        let load_nodes = observation.replicas.saturating_sub(objective.node_failures);
+        let is_half_empty = demand < f64::from(load_nodes) * clients_per_node / 2.0;
+        let was_overloaded = steps.iter().any(|step| step.waiting > 0.0);
+        self.may_have_started_in_outage = now < self.starting_until
+            && !was_overloaded
+            && (self.may_have_started_in_outage || is_half_empty);
+        if self.may_have_started_in_outage {
+            self.forecaster.clear_history();
+            self.seasonal.clear_current_slot();
+        }
+
         self.seasonal.observe(demand, fluctuation, clients_per_node, now);
         self.seasonal_forecast = self.seasonal.forecast(demand, now, horizon);
         for step in steps {
@@ -202,7 +232,7 @@ impl ObjectiveScaler {
         }
         let retained = self.hysteresis.retained_capacity(requirement, now);
         let may_scale_down = observation.is_healthy_and_fully_reported()
-            && self.demand.is_observable(now)
+            && self.demand.is_known(now)
             && !self.falls.is_stabilizing(now);
         let lowest = if may_scale_down { recent_target.max(sizing.replicas(retained)) } else { replicas };
         lowest.min(replicas).min(policy.max)

@@ -1,7 +1,7 @@
 //! The part of the autoscaler's state that takes days to learn, and the rule for when to store it.
 //!
-//! The short-term forecast is not stored. It is learned again within the stabilization window after a restart,
-//! and a stored copy would soon be outdated.
+//! The short-term forecast is not stored. It describes only the last few hours, so a stored copy would be
+//! outdated at most restarts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -68,7 +68,7 @@ impl ObjectiveScaler {
 
     pub(super) fn check_for_unsaved_changes(&mut self, now: Duration) {
         let tracker = &mut self.checkpoint_tracker;
-        // Old rushes that expire are no change, because they would also expire after a restart.
+        // The expiry of old rushes needs no checkpoint, because they are also dropped after loading.
         let has_new_rush =
             latest_rush(&self.seasonal.rushes).is_some_and(|rush| Some(rush) != tracker.latest_saved_rush);
         let has_new_start_time = match (self.start_time.measured(), tracker.saved_start_time) {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{STEP, falls::Fluctuation};
+use super::{STEP, fluctuation::Fluctuation};
 use crate::Observation;
 
 /// Time that clients need to connect after their node was lost, or once the room is no longer full.
@@ -38,9 +38,9 @@ pub(super) struct DemandEstimator {
     step_end: Option<Duration>,
     /// Demand of the latest step in which demand could be observed.
     known_demand: Option<f64>,
-    /// Number of nodes that were serving in that step.
+    /// Number of nodes that were serving in the step of `known_demand`.
     serving_nodes_when_known: usize,
-    /// Peak client count of each step since then.
+    /// Peak client count of each step after the step of `known_demand`.
     pending_steps: Vec<f64>,
     /// Whether the room is full because its demand is too high, and not merely because nodes were lost.
     is_overloaded: bool,
@@ -60,13 +60,14 @@ impl DemandEstimator {
         clients: f64,
         observation: &Observation,
         is_full: bool,
-        fluctuation: Fluctuation,
+        fluctuation: &Fluctuation,
         now: Duration,
     ) -> Vec<DemandStep> {
         let (serving, replicas) = (observation.accepting_nodes().count(), observation.replicas as usize);
         // After the operator starts, the nodes' first reports arrive one by one.
-        let expected = if self.known_demand.is_some() { self.serving_nodes.min(replicas) } else { replicas };
-        if is_full || serving < expected || serving == 0 {
+        let expected_nodes =
+            if self.known_demand.is_some() { self.serving_nodes.min(replicas) } else { replicas };
+        if is_full || serving < expected_nodes || serving == 0 {
             self.unobservable_until = now + RECONNECT_PERIOD;
         }
         let known = self.known_demand.unwrap_or(clients);
@@ -77,7 +78,7 @@ impl DemandEstimator {
         self.serving_nodes = serving;
         self.clients = clients;
         self.step_peak = self.step_peak.max(clients);
-        if self.known_demand.is_none() {
+        if self.known_demand.is_none() && !is_full {
             // The first reports are not a rise in demand.
             self.recent_estimates = [clients; 2];
         }
@@ -90,7 +91,7 @@ impl DemandEstimator {
         self.recent_estimates = [self.estimate(), self.recent_estimates[0]];
         let step_peak = std::mem::take(&mut self.step_peak);
         self.pending_steps.push(step_peak);
-        if self.is_observable(now) {
+        if now >= self.unobservable_until {
             self.serving_nodes_when_known = serving;
             self.interpolate_pending_steps(step_peak)
         } else if self.pending_steps.len() >= MAX_PENDING_STEPS {
@@ -117,9 +118,10 @@ impl DemandEstimator {
         steps.into_iter().enumerate().map(estimate).collect()
     }
 
-    /// Returns whether all clients that want to be connected can be assumed to be connected.
-    pub(super) fn is_observable(&self, now: Duration) -> bool {
-        now >= self.unobservable_until
+    /// Returns whether the demand is currently observable, and all earlier steps have been returned by
+    /// [`Self::observe`].
+    pub(super) fn is_known(&self, now: Duration) -> bool {
+        now >= self.unobservable_until && self.pending_steps.is_empty()
     }
 
     /// Returns the current demand. While demand cannot be observed, the result is a lower bound.

@@ -5,20 +5,13 @@
 
 use std::time::Duration;
 
+use super::fluctuation::Fluctuation;
 use crate::{Observation, Policy, window::SlidingMax};
 
 /// Period over which a fall is measured, unless the stabilization window is shorter.
 const DETECTION_PERIOD: Duration = Duration::from_secs(60);
-/// Minimum size of a significant change, as a fraction of the load.
-const MIN_CHANGE_FRACTION: f64 = 0.05;
-/// Minimum size of a significant change, in standard deviations of a Poisson-distributed client count.
-const MIN_CHANGE_SIGMAS: f64 = 4.0;
-/// Minimum size of a significant change, as a multiple of the room's mean fall per detection period.
-const MIN_CHANGE_MEAN_FALLS: f64 = 12.0;
 /// A fall by this fraction of the load is sudden, however much the room's load fluctuates.
 const OUTAGE_FRACTION: f64 = 2.0 / 3.0;
-/// Time constant of the mean fall, in observations. The room is observed once per second.
-const MEAN_FALL_OBSERVATIONS: f64 = 3.0 * 3_600.0;
 
 /// Returns the period over which a fall is measured.
 ///
@@ -27,27 +20,12 @@ pub(super) fn detection_period(policy: &Policy) -> Duration {
     DETECTION_PERIOD.min(policy.scale_down_window)
 }
 
-/// How much a room's load normally fluctuates.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Fluctuation {
-    /// Exponential moving average of the fall per detection period, in clients.
-    mean_fall: f64,
-}
-
-impl Fluctuation {
-    /// Returns the number of clients by which a load of `clients` must change to stand out from the room's
-    /// normal fluctuation.
-    pub(super) fn significant_change(self, clients: f64) -> f64 {
-        (MIN_CHANGE_FRACTION * clients)
-            .max(MIN_CHANGE_SIGMAS * clients.sqrt())
-            .max(MIN_CHANGE_MEAN_FALLS * self.mean_fall)
-    }
-}
-
 #[derive(Clone, Debug, Default)]
 pub(super) struct FallDetector {
+    /// Connection counts of the last detection period.
     recent_connections: SlidingMax<f64>,
-    fluctuation: Fluctuation,
+    /// Connection counts of the last two detection periods.
+    earlier_connections: SlidingMax<f64>,
     /// Connection counts from before the recent sudden falls.
     levels_before_falls: SlidingMax<f64>,
     /// The maximum of `levels_before_falls`, or 0 if no sudden fall is recent.
@@ -58,23 +36,33 @@ pub(super) struct FallDetector {
 impl FallDetector {
     /// Records an observation. Returns the number of connected clients, including the clients that were lost
     /// in a recent sudden fall.
-    pub(super) fn observe(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> f64 {
+    pub(super) fn observe(
+        &mut self,
+        policy: &Policy,
+        observation: &Observation,
+        fluctuation: &Fluctuation,
+        now: Duration,
+    ) -> f64 {
         let connected = observation.total_connections() as f64;
         let period = detection_period(policy);
         let recent_peak = self.recent_connections.push(connected, now, period);
-        let threshold = self.fluctuation.significant_change(recent_peak).min(OUTAGE_FRACTION * recent_peak);
-        // Clip the sample, so that one outage does not make the next outage look normal.
-        let sample = (recent_peak - connected).min(threshold);
-        self.fluctuation.mean_fall += (sample - self.fluctuation.mean_fall) / MEAN_FALL_OBSERVATIONS;
 
-        // Clients may be unable to return to an unhealthy room, so an earlier fall lasts until it is healthy.
-        let level_before =
-            if observation.is_healthy { recent_peak } else { recent_peak.max(self.held_level) };
+        // Keep the level from before a fall until the room is healthy, because clients may be unable to return.
+        let level_before = if observation.is_healthy_and_fully_reported() {
+            recent_peak
+        } else {
+            recent_peak.max(self.held_level)
+        };
+        // A decline that continues at the pace of the previous period is no longer sudden.
+        let previous_fall = self.earlier_connections.push(connected, now, 2 * period) - recent_peak;
+        let threshold =
+            (previous_fall + fluctuation.significant_change(recent_peak)).min(OUTAGE_FRACTION * recent_peak);
         let has_fallen = level_before - connected > threshold;
         if has_fallen {
             self.start_stabilization(policy, now);
         }
-        // A fall is still detected for one period after it ended, so the level is held for one period less.
+        // `has_fallen` stays true for `period` after a fall. Subtract `period`, so that the level is held for
+        // `scale_down_window` in total.
         self.held_level = self.levels_before_falls.push(
             if has_fallen { level_before } else { 0.0 },
             now,
@@ -90,9 +78,5 @@ impl FallDetector {
     /// Returns whether the room must keep its nodes because of a recent sudden fall.
     pub(super) fn is_stabilizing(&self, now: Duration) -> bool {
         now < self.stabilizing_until
-    }
-
-    pub(super) fn fluctuation(&self) -> Fluctuation {
-        self.fluctuation
     }
 }

@@ -13,7 +13,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use super::{
     STEP,
-    falls::Fluctuation,
+    fluctuation::Fluctuation,
     regression::{FEATURE_COUNT, RidgeRegression},
     start_time::MAX_START_TIME,
 };
@@ -67,7 +67,7 @@ impl Forecaster {
         &mut self,
         demand: f64,
         seasonal_forecast: f64,
-        fluctuation: Fluctuation,
+        fluctuation: &Fluctuation,
         horizon: Duration,
     ) {
         // The demand drops at once when the clients of a sudden fall are no longer expected back. That drop is
@@ -109,7 +109,7 @@ impl Forecaster {
         // A rise that the seasonal model predicted is not an error, because the room had capacity for it.
         let expected = earlier.demand + earlier.prediction.change;
         let error = demand - demand.clamp(expected, expected.max(earlier.seasonal_forecast));
-        let variance_per_client = error.powi(2) / demand.max(earlier.demand).max(1.0);
+        let variance_per_client = error.powi(2) / demand.max(earlier.demand).max(expected).max(1.0);
         self.variance_per_client.add(variance_per_client, ERROR_VARIANCE_STEPS);
     }
 

@@ -8,9 +8,9 @@ use super::{demand::DemandStep, forecaster::Prediction};
 /// Shape of the Lomax (Pareto type II) tail that is assumed for forecast errors. A smaller value is a heavier
 /// tail.
 const TAIL_SHAPE: f64 = 4.0;
-/// Headroom may always reach this fraction of the current demand. See [`max_headroom`].
+/// Lower bound of [`max_headroom`], as a fraction of the current demand.
 const HEADROOM_LIMIT_DEMAND_FRACTION: f64 = 0.5;
-/// Below the day's peak, headroom may reach this multiple of the typical demand. See [`max_headroom`].
+/// Value of [`max_headroom`] far below the day's peak, as a multiple of the typical demand.
 const HEADROOM_LIMIT_TYPICAL_MULTIPLE: f64 = 2.0;
 /// Fraction of the allowed waiting time that the feedback aims to use. The rest is a reserve for surges.
 const PLANNED_BUDGET_FRACTION: f64 = 0.25;
@@ -18,7 +18,7 @@ const PLANNED_BUDGET_FRACTION: f64 = 0.25;
 const MAX_CORRECTION: f64 = 4.0;
 /// Time constant of the measured waiting time, in steps. This equals one day.
 const WAITING_MEMORY_STEPS: f64 = 17_280.0;
-/// The measurement starts as if the room had waited as planned for this many steps. This equals one hour.
+/// Weight of the prior, in steps. The prior is a correction factor of 1, and its weight equals one hour.
 const PRIOR_STEPS: f64 = 720.0;
 
 /// Sizes the headroom from the forecast error, with feedback from the waiting time of the last day.

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::falls::Fluctuation;
+use super::fluctuation::Fluctuation;
 
 /// Time resolution of the model. Slots are numbered from the Unix epoch.
 pub(super) const SLOT: Duration = Duration::from_mins(5);
@@ -77,7 +77,7 @@ impl SeasonalModel {
     pub(super) fn observe(
         &mut self,
         demand: f64,
-        fluctuation: Fluctuation,
+        fluctuation: &Fluctuation,
         clients_per_node: f64,
         now: Duration,
     ) {
@@ -124,6 +124,7 @@ impl SeasonalModel {
         let (last_week, week_before) = rises.split_at(DAYS_PER_WEEK);
         // The last day of each slice is the same weekday as today.
         let weekday_effect = |week: &[f64]| week[DAYS_PER_WEEK - 1] - second_largest(week);
+        // The median of these three values is 0 unless the effects of both weeks have the same sign.
         let agreed_effect = second_largest(&[0.0, weekday_effect(last_week), weekday_effect(week_before)]);
         let rise = second_largest(last_week) + agreed_effect;
         if rise > 0.0 { base + rise } else { 0.0 }

@@ -66,11 +66,11 @@ impl<'a> Sizing<'a> {
         let capacity = requirement.capacity();
         let source = if requirement.is_seasonal { " (as on earlier days)" } else { "" };
         let mut clauses = vec![format!(
-            "{demand:.0} clients now and {expected:.0} expected within {} s{source}, plus headroom of {headroom:.0} \
-             for at most {waiting_percent}% waiting time, need {} at {:.0} connections each",
-            horizon.as_secs(),
+            "{} needed at {:.0} connections each: {demand:.0} clients now, {expected:.0} expected within {} s{source}, \
+             and headroom of {headroom:.0} for at most {waiting_percent}% waiting time",
             format_node_count(self.nodes(capacity)),
             self.clients_per_node,
+            horizon.as_secs(),
         )];
         if requirement.is_full {
             clauses.push("the room is full and is rejecting clients".to_owned());

@@ -74,8 +74,8 @@ impl StartTimeEstimator {
     /// Returns a start time that a node is unlikely to exceed: twice the measured time, or [`MAX_START_TIME`]
     /// if no start has been measured.
     ///
-    /// The first measurement takes effect with a delay. Otherwise, the nodes that were requested early for a
-    /// schedule would be released again as soon as they had started.
+    /// The first measurement is ignored for [`MAX_START_TIME`]. Otherwise, the result would shrink and release
+    /// the nodes that were just started for a schedule.
     pub(super) fn upper_estimate(&self, now: Duration) -> Duration {
         let measured = self.measured().filter(|_| now > self.first_measured_at + MAX_START_TIME);
         measured.map_or(MAX_START_TIME, |measured| 2 * measured)

@@ -71,12 +71,41 @@ fn a_room_keeps_its_size_through_repeated_short_outages() {
 
 #[test]
 fn an_outage_of_a_noisy_room_is_also_a_sudden_fall() {
-    for seed in 0..12 {
+    for seed in 0..48 {
         let mut rng = rng(seed);
         let mut stages: Vec<_> = (0..72).map(|_| (5 * MINUTE, rng.random_range(2_000..20_000))).collect();
         stages.extend([(10, 0), (10 * MINUTE, 0)]);
         let sizes = Case::new(seed, 10_000, &stages).run().sizes(6 * HOUR + 10..6 * HOUR + 5 * MINUTE);
         assert!(sizes.is_sorted(), "seed {seed}: {sizes:?}");
+    }
+}
+
+#[test]
+fn a_dip_after_an_evening_decline_is_a_sudden_fall() {
+    for seed in 0..24 {
+        let mut rng = rng(seed);
+        let (night, decline) = (rng.random_range(3_000..8_000), rng.random_range(HOUR..3 * HOUR));
+        let remaining = night * rng.random_range(30..=80) / 100;
+        let stages = [
+            (3 * HOUR, 40_000),
+            (decline, night),
+            (10 * MINUTE, night),
+            (10, remaining),
+            (10 * MINUTE, remaining),
+        ];
+        let case = Case { capacity: 200, ..Case::new(seed, 40_000, &stages) };
+        let dip = 3 * HOUR + decline + 10 * MINUTE + 10;
+        let sizes = case.run().sizes(dip..dip + 5 * MINUTE);
+        assert!(sizes.is_sorted(), "{sizes:?} in {case:?}");
+    }
+}
+
+#[test]
+fn a_room_that_has_emptied_does_not_scale_up() {
+    for seed in 0..3 {
+        let outcome = Case::new(seed, 20_000, &[(6 * HOUR, 20_000), (10, 0), (2 * HOUR, 0)]).run();
+        let sizes = outcome.sizes(6 * HOUR..8 * HOUR);
+        assert!(sizes.iter().rev().is_sorted() && sizes.last() == Some(&1), "{sizes:?}");
     }
 }
 
@@ -160,14 +189,22 @@ fn a_restart_or_a_rollout_hardly_changes_the_size_at_constant_load() {
 }
 
 #[test]
-fn a_restart_during_an_outage_removes_no_node() {
+fn a_restart_during_an_outage_does_not_change_the_size() {
     let stages = [(HOUR, 20_000), (10, 0), (4 * MINUTE, 0), (30, 20_000), (HOUR, 20_000)];
     let case =
         Case { faults: vec![(HOUR + MINUTE, Fault::RestartOperator)], ..Case::new(1, 20_000, &stages) };
     let outcome = case.run();
     let sizes = outcome.sizes(HOUR..2 * HOUR);
-    assert!(sizes.iter().all(|size| *size >= sizes[0]), "{sizes:?}");
+    assert!(sizes.iter().all(|size| (sizes[0]..=sizes[0] + 1).contains(size)), "{sizes:?}");
     assert_eq!(outcome.waiting_percent(HOUR..2 * HOUR), 0.0);
+}
+
+#[test]
+fn a_restart_during_a_surge_does_not_slow_the_growth() {
+    let surge = Case::new(1, 5_000, &[(HOUR, 5_000), (30, 30_000), (HOUR, 30_000)]);
+    let restarted = Case { faults: vec![(HOUR + 40, Fault::RestartOperator)], ..surge.clone() };
+    let [without, with] = [surge, restarted].map(|case| case.run().waiting_percent(HOUR..2 * HOUR));
+    assert!(with <= 1.2 * without, "{with}% waiting with the restart, {without}% without");
 }
 
 #[test]
@@ -210,6 +247,9 @@ fn the_nodes_for_one_burst_are_released_steadily_within_hours() {
         let case = Case::new(seed, 10_000, &stages);
         let outcome = case.run();
         let end = 2 * HOUR + 30 + length + MINUTE;
+        let during_burst = outcome.sizes(2 * HOUR..end - MINUTE);
+        let has_reversal = during_burst.windows(3).any(|sizes| sizes[1] + 2 < sizes[0].min(sizes[2]));
+        assert!(!has_reversal, "{during_burst:?} in {case:?}");
         let descent = outcome.sizes(end + 10 * MINUTE..end + 12 * HOUR);
         assert!(descent.windows(2).all(|step| step[1] <= step[0] + 1), "{descent:?} in {case:?}");
         assert!(outcome.replicas[end + 8 * HOUR] <= 13, "{descent:?} in {case:?}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use autoscaler::{Decision, Observation};
 
-use crate::{decision::ScalingDecision, recorder::Recorder};
+use crate::{decision::RecordedDecision, recorder::Recorder};
 
 /// Time for which the built-in autoscaler makes no decisions when the operator restarts.
 ///
@@ -49,13 +49,5 @@ pub fn record(recorder: &mut Recorder, observation: &Observation, decision: Deci
     if decision.replicas == observation.replicas {
         return;
     }
-    recorder.record_decision(ScalingDecision {
-        seconds: now.as_secs_f64(),
-        from: observation.replicas,
-        to: decision.replicas,
-        reason: decision.reason,
-        connected: observation.nodes.iter().flatten().map(|load| load.connections).sum(),
-        serving: observation.count_nodes_and_connections().0,
-        forecast: decision.forecast.map(Into::into),
-    });
+    recorder.record_decision(RecordedDecision::new(observation, decision, now));
 }

@@ -1,11 +1,14 @@
 //! The record of a scaling decision: what changed, why, and what the autoscaler observed.
 
+use std::time::Duration;
+
+use autoscaler::{Decision, Observation};
 use serde::{Deserialize, Serialize};
 
 /// A change of a room's desired replica count, with its reason and its inputs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ScalingDecision {
+pub struct RecordedDecision {
     /// Time of the decision, in seconds since the start of the run.
     pub seconds: f64,
     /// Desired replica count before the decision.
@@ -21,6 +24,21 @@ pub struct ScalingDecision {
     /// The forecast on which the decision was based. `None` if the autoscaler reported no forecast.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<RecordedForecast>,
+}
+
+impl RecordedDecision {
+    /// Creates the record of a decision that was based on `observation`, at `now` since the start of the run.
+    pub fn new(observation: &Observation, decision: Decision, now: Duration) -> Self {
+        Self {
+            seconds: now.as_secs_f64(),
+            from: observation.replicas,
+            to: decision.replicas,
+            reason: decision.reason,
+            connected: observation.nodes.iter().flatten().map(|load| load.connections).sum(),
+            serving: observation.count_nodes_and_connections().0,
+            forecast: decision.forecast.map(Into::into),
+        }
+    }
 }
 
 /// The serializable form of an [`autoscaler::Forecast`]. Amounts are in clients.

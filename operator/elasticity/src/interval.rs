@@ -9,7 +9,7 @@ use crate::sample::Totals;
 
 /// The minimum, the time-weighted mean and the maximum of a measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Spread {
+pub struct MinMeanMax {
     pub min: f64,
     pub mean: f64,
     pub max: f64,
@@ -21,17 +21,17 @@ pub struct Spread {
 pub struct IntervalStats {
     pub from_seconds: f64,
     pub to_seconds: f64,
-    pub clients: Spread,
-    pub serving: Spread,
+    pub clients: MinMeanMax,
+    pub serving: MinMeanMax,
     pub max_running: u32,
     pub max_connected: u32,
     pub max_waiting: u32,
     pub mean_waiting: f64,
-    #[serde(default, skip_serializing_if = "Spread::is_zero")]
-    pub p99_ms: Spread,
+    #[serde(default, skip_serializing_if = "MinMeanMax::is_zero")]
+    pub p99_ms: MinMeanMax,
 }
 
-impl Spread {
+impl MinMeanMax {
     fn constant(value: f64) -> Self {
         Self { min: value, mean: value, max: value }
     }
@@ -54,13 +54,13 @@ impl IntervalStats {
         Self {
             from_seconds,
             to_seconds: totals.seconds,
-            clients: Spread::constant(totals.clients.into()),
-            serving: Spread::constant(totals.serving.into()),
+            clients: MinMeanMax::constant(totals.clients.into()),
+            serving: MinMeanMax::constant(totals.serving.into()),
             max_running: totals.running,
             max_connected: totals.connected,
             max_waiting: totals.waiting(),
             mean_waiting: totals.waiting().into(),
-            p99_ms: Spread::constant(totals.p99_ms),
+            p99_ms: MinMeanMax::constant(totals.p99_ms),
         }
     }
 

@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
-    decision::ScalingDecision,
+    decision::RecordedDecision,
     interval::IntervalStats,
     metrics::{MetricsAccumulator, MetricsConfig, Summary},
     sample::{Node, Sample, Totals},
@@ -17,9 +17,6 @@ use crate::{
 const MAX_NODES_PER_SAMPLE: usize = 20;
 /// Maximum number of node start times recorded per run.
 const MAX_RECORDED_START_TIMES: usize = 100;
-/// Maximum number of scaling decisions stored per run. It bounds the memory use of an autoscaler that scales
-/// every second for weeks.
-const MAX_STORED_DECISIONS: usize = 1_000_000;
 
 /// The name and connection count of each node.
 type NodeConnections = Vec<(Arc<str>, u32)>;
@@ -45,7 +42,7 @@ pub struct Recording {
     /// Duration of each scale-up, in seconds, from the request until the new nodes were serving.
     pub scale_up_seconds: Vec<f64>,
     /// The scaling decisions, in chronological order.
-    pub decisions: Vec<ScalingDecision>,
+    pub decisions: Vec<RecordedDecision>,
     /// Total number of scaling decisions. It exceeds the length of `decisions` if that list reached its limit.
     pub decision_count: usize,
 }
@@ -64,8 +61,9 @@ pub struct Recorder {
     rows: Vec<Totals>,
     row_stats: Vec<IntervalStats>,
     starts: StartTimeTracker,
-    decisions: Vec<ScalingDecision>,
+    decisions: Vec<RecordedDecision>,
     decision_count: usize,
+    max_decisions: usize,
 }
 
 impl Recorder {
@@ -85,7 +83,13 @@ impl Recorder {
             starts: StartTimeTracker::default(),
             decisions: Vec::new(),
             decision_count: 0,
+            max_decisions: usize::MAX,
         }
+    }
+
+    /// Limits the number of stored scaling decisions. Later decisions are only counted.
+    pub fn set_max_decisions(&mut self, max_decisions: usize) {
+        self.max_decisions = max_decisions;
     }
 
     /// Also computes the metrics within `window`. Call this before the first sample is recorded.
@@ -137,12 +141,12 @@ impl Recorder {
     }
 
     /// Records a scaling decision. A decision that leaves the replica count unchanged is ignored.
-    pub fn record_decision(&mut self, decision: ScalingDecision) {
+    pub fn record_decision(&mut self, decision: RecordedDecision) {
         if decision.from == decision.to {
             return;
         }
         self.decision_count += 1;
-        if self.decisions.len() < MAX_STORED_DECISIONS {
+        if self.decisions.len() < self.max_decisions {
             self.decisions.push(decision);
         }
     }
@@ -215,7 +219,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{interval::Spread, metrics::tests::totals};
+    use crate::{interval::MinMeanMax, metrics::tests::totals};
 
     fn recorder(interval: usize) -> Recorder {
         let config = MetricsConfig { capacity: 100, ..MetricsConfig::default() };
@@ -236,7 +240,7 @@ mod tests {
         let Recording { summary, samples, row_stats, .. } = recorder.finish(0);
         let stats = samples[0].interval.unwrap();
         assert_eq!((samples[0].totals.running, summary.peak_nodes), (2, Some(143)));
-        assert_eq!(stats.serving, Spread { min: 1.0, mean: 52.0, max: 143.0 });
+        assert_eq!(stats.serving, MinMeanMax { min: 1.0, mean: 52.0, max: 143.0 });
         assert_eq!((stats.to_seconds, stats.max_running, stats.max_waiting), (4.0, 143, 700));
         assert_eq!(row_stats, [stats, IntervalStats::of_sample(4.0, &totals(5.0, 50, 50, 1))]);
     }

@@ -33,12 +33,11 @@ impl Strategy {
         if is_stateful { Self::InPlace } else { Self::Surge }
     }
 
-    /// Returns the number of nodes that the room runs in addition to its replicas while it has outdated
-    /// nodes.
-    pub fn surge(self) -> u32 {
+    /// Returns the number of nodes that a room should have: its replicas, plus the surge of a rollout.
+    pub fn target_size(self, replicas: u32, has_outdated_nodes: bool) -> u32 {
         match self {
-            Self::Surge => 1,
-            Self::InPlace => 0,
+            Self::Surge if has_outdated_nodes => replicas.saturating_add(1),
+            Self::Surge | Self::InPlace => replicas,
         }
     }
 

@@ -59,13 +59,14 @@ impl Chart {
 impl<'a> Charts<'a> {
     pub(crate) fn render(results: &Results, front: &ParetoFront<'a>) -> Result<Self> {
         let displayed: Vec<&Run> = front.points_to_display().iter().map(|point| point.runs.all[0]).collect();
-        let overlaid: Vec<&Run> =
-            front.best_points(MAX_OVERLAID_ARMS).iter().map(|point| point.runs.all[0]).collect();
+        // An arm's index in this list determines its colour and marker in all charts.
+        let overlaid_points = front.best_points(MAX_OVERLAID_ARMS);
+        let overlaid: Vec<&Run> = overlaid_points.iter().map(|point| point.runs.all[0]).collect();
         let scale = Scale::for_runs(results, &displayed);
         let mut charts =
             Self { pareto: None, overlays: Vec::new(), overlaid_arm_count: overlaid.len(), arms: Vec::new() };
         if front.points.len() > 1 {
-            charts.pareto = Some(Chart::render("front", &trade_off::figure(front))?);
+            charts.pareto = Some(Chart::render("front", &trade_off::figure(front, &overlaid_points))?);
             charts
                 .overlays
                 .push(Chart::render("arms-nodes", &time_series::nodes_overlay(&overlaid, &scale))?);
@@ -78,14 +79,14 @@ impl<'a> Charts<'a> {
         for (number, run) in (1..).zip(displayed) {
             let prefix = format!("{number:02}-{}", file_name_part(&run.arm));
             let render = |kind: &str, figure| Chart::render(&format!("{prefix}-{kind}"), &figure);
-            let mut of_run = vec![
+            let mut run_charts = vec![
                 render("nodes", time_series::nodes(run, &scale))?,
                 render("clients", time_series::clients(run, &scale))?,
             ];
             if !results.is_simulated() {
-                of_run.push(render("delays", time_series::latency(run, &scale))?);
+                run_charts.push(render("delays", time_series::latency(run, &scale))?);
             }
-            charts.arms.push(ArmCharts { run, charts: of_run });
+            charts.arms.push(ArmCharts { run, charts: run_charts });
         }
         Ok(charts)
     }

@@ -1,28 +1,29 @@
 //! Reconstructs the decisions of an autoscaler that runs in the cluster.
 //!
 //! Such an autoscaler first writes `spec.replicas`, and publishes the reason in a status a moment later. The
-//! status holds only the latest decision. Each observed change therefore waits for the matching report.
+//! status holds only the latest decision. Each observed change therefore waits for the matching
+//! published decision.
 
 use std::{collections::VecDeque, time::Duration};
 
-use autoscaler::Observation;
-use elasticity::decision::ScalingDecision;
+use autoscaler::{Decision, Observation};
+use elasticity::decision::RecordedDecision;
 use k8s_openapi::jiff::Timestamp;
 use operator::api::ChatRoom;
 
 /// Time for which a change of the replica count waits for its reason.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
+const REASON_TIMEOUT: Duration = Duration::from_secs(15);
 const UNKNOWN_REASON: &str = "spec.replicas changed, but no autoscaler reported a reason in time";
 
 /// The latest decision that an autoscaler has published in a status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Report {
+pub(super) struct PublishedDecision {
     pub(super) at: Timestamp,
     pub(super) to: u32,
     pub(super) reason: String,
 }
 
-impl Report {
+impl PublishedDecision {
     /// Returns the latest decision of the built-in autoscaler.
     pub(super) fn from_room(room: &ChatRoom) -> Option<Self> {
         let decision = room.status.as_ref()?.autoscaling.as_ref()?;
@@ -34,14 +35,15 @@ impl Report {
 pub(super) struct ObservedChanges {
     replicas: u32,
     /// Changes without a reason, oldest first.
-    pending: VecDeque<ScalingDecision>,
-    /// Time and replica count of the last report that explained a change. A report explains only one change.
-    used_report: Option<(Timestamp, u32)>,
+    pending: VecDeque<RecordedDecision>,
+    /// Time and replica count of the last published decision that explained a change. A published decision
+    /// explains only one change.
+    last_matched: Option<(Timestamp, u32)>,
 }
 
 impl ObservedChanges {
     pub(super) fn new(replicas: u32) -> Self {
-        Self { replicas, pending: VecDeque::new(), used_report: None }
+        Self { replicas, pending: VecDeque::new(), last_matched: None }
     }
 
     /// Notes a change if the replica count differs from the previous observation.
@@ -49,14 +51,12 @@ impl ObservedChanges {
         if observation.replicas == self.replicas {
             return;
         }
-        self.pending.push_back(ScalingDecision {
-            seconds: now.as_secs_f64(),
+        let decision =
+            Decision { replicas: observation.replicas, reason: UNKNOWN_REASON.to_owned(), forecast: None };
+        // The observation already has the new replica count.
+        self.pending.push_back(RecordedDecision {
             from: self.replicas,
-            to: observation.replicas,
-            reason: UNKNOWN_REASON.to_owned(),
-            connected: observation.nodes.iter().flatten().map(|load| load.connections).sum(),
-            serving: observation.count_nodes_and_connections().0,
-            forecast: None,
+            ..RecordedDecision::new(observation, decision, now)
         });
         self.replicas = observation.replicas;
     }
@@ -65,24 +65,29 @@ impl ObservedChanges {
         !self.pending.is_empty()
     }
 
-    /// Returns, oldest first, the change that `report` explains and the changes that can no longer get a
-    /// reason, because their reports were overwritten or are overdue.
-    pub(super) fn take_explained(&mut self, report: Option<Report>, now: Duration) -> Vec<ScalingDecision> {
+    /// Returns, oldest first, the change that `published` explains and the changes that can no longer get a
+    /// reason, because their published decisions were overwritten or are overdue.
+    pub(super) fn take_resolved(
+        &mut self,
+        published: Option<PublishedDecision>,
+        now: Duration,
+    ) -> Vec<RecordedDecision> {
         let is_overdue =
-            |change: &&ScalingDecision| now.as_secs_f64() - change.seconds >= REPORT_TIMEOUT.as_secs_f64();
+            |change: &&RecordedDecision| now.as_secs_f64() - change.seconds >= REASON_TIMEOUT.as_secs_f64();
         let mut count = self.pending.iter().take_while(is_overdue).count();
-        if let Some(report) = report.filter(|report| self.used_report != Some((report.at, report.to)))
-            && let Some(index) = self.pending.iter().rposition(|change| change.to == report.to)
+        if let Some(published) =
+            published.filter(|published| self.last_matched != Some((published.at, published.to)))
+            && let Some(index) = self.pending.iter().rposition(|change| change.to == published.to)
         {
-            self.used_report = Some((report.at, report.to));
-            self.pending[index].reason = report.reason;
+            self.last_matched = Some((published.at, published.to));
+            self.pending[index].reason = published.reason;
             count = count.max(index + 1);
         }
         self.pending.drain(..count).collect()
     }
 
     /// Returns the changes that still have no reason.
-    pub(super) fn take_all(&mut self) -> Vec<ScalingDecision> {
+    pub(super) fn take_all(&mut self) -> Vec<RecordedDecision> {
         self.pending.drain(..).collect()
     }
 }
@@ -91,31 +96,32 @@ impl ObservedChanges {
 mod tests {
     use super::*;
 
-    /// Observes `replicas` and the report `(second, to)` at `second`. Returns `from>to reason` for each result.
+    /// Observes `replicas` and the published decision `(second, to)` at `second`.
+    /// Returns `from>to reason` for each result.
     fn poll(
         changes: &mut ObservedChanges,
         second: u64,
         replicas: u32,
-        report: Option<(i64, u32)>,
+        published: Option<(i64, u32)>,
     ) -> Vec<String> {
         let now = Duration::from_secs(second);
         changes.observe(&Observation { replicas, nodes: Vec::new(), is_healthy: true }, now);
-        let report = report.map(|(at, to)| Report {
+        let published = published.map(|(at, to)| PublishedDecision {
             at: Timestamp::from_second(at).unwrap(),
             to,
             reason: format!("at {at}"),
         });
-        let describe = |change: ScalingDecision| format!("{}>{} {}", change.from, change.to, change.reason);
-        changes.take_explained(report, now).into_iter().map(describe).collect()
+        let describe = |change: RecordedDecision| format!("{}>{} {}", change.from, change.to, change.reason);
+        changes.take_resolved(published, now).into_iter().map(describe).collect()
     }
 
     #[test]
-    fn a_change_waits_for_its_own_report() {
+    fn a_change_waits_for_its_own_reason() {
         let changes = &mut ObservedChanges::new(2);
         assert_eq!(poll(changes, 1, 3, None), [""; 0]);
         assert_eq!(poll(changes, 2, 3, Some((1, 3))), ["2>3 at 1"]);
         assert_eq!(poll(changes, 3, 4, Some((1, 3))), [""; 0]);
-        assert_eq!(poll(changes, 4, 3, Some((1, 3))), [""; 0], "the old report has the same replica count");
+        assert_eq!(poll(changes, 4, 3, Some((1, 3))), [""; 0], "the old decision has the same replica count");
         assert_eq!(
             poll(changes, 5, 3, Some((4, 3))),
             [format!("3>4 {UNKNOWN_REASON}"), "4>3 at 4".to_owned()]
@@ -123,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_without_a_report_is_still_recorded() {
+    fn a_change_without_a_reason_is_still_recorded() {
         let changes = &mut ObservedChanges::new(2);
         assert_eq!(poll(changes, 1, 3, None), [""; 0]);
         assert_eq!(poll(changes, 16, 5, None), [format!("2>3 {UNKNOWN_REASON}")]);

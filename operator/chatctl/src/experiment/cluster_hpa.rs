@@ -9,7 +9,7 @@ use operator::api::ChatRoom;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{cluster_decisions::Report, cluster_room::simplify_kube_error};
+use super::{cluster_decisions::PublishedDecision, cluster_room::simplify_kube_error};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for an HPA to get its first CPU metrics for new pods. Some metrics servers need a minute.
@@ -66,13 +66,13 @@ impl ClusterHpa {
 
     /// Returns the autoscaler's latest decision. Returns `None` if it has not scaled yet or cannot be read,
     /// because a missing reason must not fail the run.
-    pub(super) async fn latest_report(&self) -> Option<Report> {
-        latest_report(&self.api.get(&self.name).await.ok()?)
+    pub(super) async fn latest_decision(&self) -> Option<PublishedDecision> {
+        latest_decision(&self.api.get(&self.name).await.ok()?)
     }
 }
 
 /// Describes the latest decision of an HPA with the metric, the target and the limit in its status.
-fn latest_report(hpa: &HorizontalPodAutoscaler) -> Option<Report> {
+fn latest_decision(hpa: &HorizontalPodAutoscaler) -> Option<PublishedDecision> {
     let (spec, status) = (&hpa.spec, hpa.status.as_ref()?);
     let target = spec
         .metrics
@@ -92,7 +92,7 @@ fn latest_report(hpa: &HorizontalPodAutoscaler) -> Option<Report> {
         Some(limit) => format!("{metric}; {limit}"),
         None => metric,
     };
-    Some(Report {
+    Some(PublishedDecision {
         at: status.last_scale_time.as_ref()?.0,
         to: status.desired_replicas.try_into().ok()?,
         reason,
@@ -120,10 +120,10 @@ mod tests {
                 "conditions": [{"type": "ScalingLimited", "status": "True", "message": "more than the maximum"}],
             },
         });
-        let report = latest_report(&serde_json::from_value(hpa).unwrap()).unwrap();
-        assert_eq!(report.to, 3);
+        let decision = latest_decision(&serde_json::from_value(hpa).unwrap()).unwrap();
+        assert_eq!(decision.to, 3);
         assert_eq!(
-            report.reason,
+            decision.reason,
             "CPU utilization is 180% of the request and the target is 50%; more than the maximum"
         );
     }

@@ -45,7 +45,7 @@ use tokio::{net::lookup_host, time::sleep};
 use super::{
     admin::admin_request,
     arm::{Arm, Scaler},
-    cluster_decisions::{ObservedChanges, Report},
+    cluster_decisions::{ObservedChanges, PublishedDecision},
     cluster_hpa::ClusterHpa,
     environment::Room,
     hpa_config::Target,
@@ -80,7 +80,7 @@ pub(crate) struct ClusterRoom {
     /// The room's real HorizontalPodAutoscaler, if the arm scales on CPU.
     hpa: Option<ClusterHpa>,
     /// The latest decision of the operator's autoscaler, from the room's status.
-    operator_report: Option<Report>,
+    published_decision: Option<PublishedDecision>,
     changes: ObservedChanges,
     /// Time of the run at which an emulated restart of the operator ends, if one is in progress.
     operator_resumes_at: Option<Duration>,
@@ -174,7 +174,7 @@ impl ClusterRoom {
             scaling,
             replicas: trial.initial_replicas(),
             hpa: None,
-            operator_report: None,
+            published_decision: None,
             changes: ObservedChanges::new(trial.initial_replicas()),
             operator_resumes_at: None,
         })
@@ -205,12 +205,12 @@ impl ClusterRoom {
         recorder: &mut Recorder,
     ) {
         self.changes.observe(observation, now);
-        let report = match &self.hpa {
-            Some(hpa) if self.changes.has_pending() => hpa.latest_report().await,
+        let published = match &self.hpa {
+            Some(hpa) if self.changes.has_pending() => hpa.latest_decision().await,
             Some(_) => None,
-            None => self.operator_report.clone(),
+            None => self.published_decision.clone(),
         };
-        for decision in self.changes.take_explained(report, now) {
+        for decision in self.changes.take_resolved(published, now) {
             recorder.record_decision(decision);
         }
     }
@@ -323,7 +323,7 @@ impl Room for ClusterRoom {
         status_message_unless_stalled(&room)?;
         self.replicas =
             room.spec.replicas.and_then(|replicas| replicas.try_into().ok()).unwrap_or(self.replicas);
-        self.operator_report = Report::from_room(&room);
+        self.published_decision = PublishedDecision::from_room(&room);
         let has_terminated = |pod: &Pod| {
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
             matches!(phase, Some("Failed" | "Succeeded"))

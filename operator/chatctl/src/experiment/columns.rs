@@ -15,8 +15,8 @@ const MAX_SLO_MISS_PERCENT: f64 = 10.0;
 /// Legend that explains the symbols used in the metric formulas.
 pub(crate) const FORMULA_LEGEND: &str = "Sums are over the samples of a run. Δt is the sampling interval (one second), and T is \
     the duration of the run. In each sample, c is the number of clients, k the number of connected clients, s the number \
-    of serving nodes, and r the number of running nodes. The demand is d = ⌈c / maxConnections⌉ nodes. [x] is 1 if x is \
-    true, and 0 otherwise.";
+    of serving nodes, and r the number of running nodes. The number of needed nodes is d = ⌈c / maxConnections⌉. [x] is 1 \
+    if x is true, and 0 otherwise.";
 
 const SOURCE_PROJECT: &str = "this project";
 const SOURCE_SPEC: &str = "SPEC Research Group's elasticity metrics (Herbst et al.)";
@@ -82,7 +82,7 @@ const MAX_CLIENTS_WITHIN_SLO: Column = Column {
 const UNDER_PROVISIONED: Column = Column {
     heading: "under-provisioning time share",
     key: "underPercent",
-    meaning: "Share of time with fewer serving nodes than the demand",
+    meaning: "Share of time with fewer serving nodes than needed",
     formula: "τU = 100 / T · Σ [s < d] Δt",
     source: SOURCE_SPEC,
     value: |summary| Some(summary.under_percent),
@@ -104,7 +104,7 @@ const LONGEST_UNDER_PROVISIONED: Column = Column {
 const MISSING: Column = Column {
     heading: "under-provisioning accuracy",
     key: "missingPercent",
-    meaning: "Mean shortfall of nodes, relative to the demand",
+    meaning: "Mean shortfall of nodes, relative to the needed nodes",
     formula: "θU = 100 / T · Σ max(d − s, 0) / max(d, 1) · Δt",
     source: SOURCE_SPEC,
     value: |summary| Some(summary.missing_percent),
@@ -115,7 +115,7 @@ const MISSING: Column = Column {
 const OVER_PROVISIONED: Column = Column {
     heading: "over-provisioning time share",
     key: "overPercent",
-    meaning: "Share of time with more serving nodes than the demand",
+    meaning: "Share of time with more serving nodes than needed",
     formula: "τO = 100 / T · Σ [s > d] Δt",
     source: SOURCE_SPEC,
     value: |summary| Some(summary.over_percent),
@@ -126,7 +126,7 @@ const OVER_PROVISIONED: Column = Column {
 const EXCESS: Column = Column {
     heading: "over-provisioning accuracy",
     key: "excessPercent",
-    meaning: "Mean surplus of nodes, relative to the demand",
+    meaning: "Mean surplus of nodes, relative to the needed nodes",
     formula: "θO = 100 / T · Σ max(s − d, 0) / max(d, 1) · Δt",
     source: SOURCE_SPEC,
     value: |summary| summary.excess_percent,
@@ -135,7 +135,7 @@ const EXCESS: Column = Column {
 };
 
 const SPARE: Column = Column {
-    heading: "headroom",
+    heading: "surplus share",
     key: "sparePercent",
     meaning: "Mean surplus of nodes, relative to the number of serving nodes",
     formula: "100 / T · Σ max(s − d, 0) / max(s, 1) · Δt",
@@ -344,8 +344,8 @@ impl Column {
         (self.value)(&run.summary).filter(|_| is_known)
     }
 
-    /// Explains why a run in `results` can lack a value for this metric.
-    pub(crate) fn why_unavailable(&self, results: &Results) -> &'static str {
+    /// Explains why this metric has no value for `runs`, or for a time window of `runs`.
+    pub(crate) fn why_unavailable(&self, results: &Results, runs: &ArmRuns<'_>) -> &'static str {
         match self.category {
             MetricCategory::General => "the results do not contain this metric",
             MetricCategory::Provisioning => {
@@ -355,8 +355,13 @@ impl Column {
                 "the simulation does not model messages: use `chatctl experiment run`, or remove the threshold"
             }
             MetricCategory::Messages => "no message was acknowledged",
+            MetricCategory::Forecast if self.median(results, runs).is_some() => {
+                "no forecast was both made and due within the time window while there were clients: make the window \
+                 longer than the forecast horizon"
+            }
             MetricCategory::Forecast => {
-                "only an arm with an objective reports forecasts, and not in a cluster: set `arm` to such an arm"
+                "only an arm with an objective reports forecasts, and not in a cluster: set `arm` to such an arm, \
+                 and use a load that is longer than the forecast horizon"
             }
         }
     }

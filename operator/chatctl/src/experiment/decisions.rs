@@ -1,6 +1,6 @@
 //! Lists the scaling decisions of an experiment, as `decisions.csv` and as rows for the report.
 
-use elasticity::decision::{RecordedForecast, ScalingDecision};
+use elasticity::decision::{RecordedDecision, RecordedForecast};
 
 use super::{
     calendar::Calendar,
@@ -26,8 +26,8 @@ pub(crate) fn csv(results: &Results) -> String {
             .to_owned();
     for run in &results.runs {
         let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
-        for decision in run.decisions.iter().chain(&run.later_decisions) {
-            let ScalingDecision { seconds, from, to, reason, connected, serving, forecast } = decision;
+        for decision in run.decisions.iter().chain(&run.csv_only_decisions) {
+            let RecordedDecision { seconds, from, to, reason, connected, serving, forecast } = decision;
             let time = results.calendar.map(|calendar| calendar.at(*seconds).to_string()).unwrap_or_default();
             let forecast = forecast_cells(forecast.as_ref(), 1).unwrap_or_default().join(",");
             let reason = quote_csv_field(reason);
@@ -39,10 +39,22 @@ pub(crate) fn csv(results: &Results) -> String {
     text
 }
 
-/// Returns a warning if [`csv`] omits decisions, because the results no longer contain all of them.
+/// Returns a warning if [`csv`] omits decisions, because the results do not contain all of them.
 pub(crate) fn incomplete_csv_warning(results: &Results) -> Option<String> {
+    let listed = results.runs.iter().map(|run| run.decisions.len() + run.csv_only_decisions.len()).sum();
+    omission_warning(results, listed)
+}
+
+/// Returns a warning if `contents`, the contents of an existing `decisions.csv`, omit decisions.
+pub(crate) fn incomplete_file_warning(results: &Results, contents: &[u8]) -> Option<String> {
+    // A line break inside a quoted field does not end a row.
+    let outside_quotes = contents.split(|byte| *byte == b'"').step_by(2).flatten();
+    let rows_with_header = outside_quotes.filter(|byte| **byte == b'\n').count();
+    omission_warning(results, rows_with_header.saturating_sub(1))
+}
+
+fn omission_warning(results: &Results, listed: usize) -> Option<String> {
     let total: usize = results.runs.iter().filter_map(|run| run.decision_count).sum();
-    let listed: usize = results.runs.iter().map(|run| run.decisions.len() + run.later_decisions.len()).sum();
     (listed < total).then(|| {
         format!("Warning: {FILE} lists only {listed} of {total} scaling decisions, the earliest of each run.")
     })
@@ -67,7 +79,7 @@ pub(crate) fn table(run: &Run, calendar: Option<Calendar>) -> Option<DecisionTab
     }
     headings.push("reason");
     let mut rows = vec![headings.into_iter().map(str::to_owned).collect()];
-    for ScalingDecision { seconds, from, to, reason, connected, serving, forecast } in listed {
+    for RecordedDecision { seconds, from, to, reason, connected, serving, forecast } in listed {
         let mut row = vec![
             format_time(*seconds, calendar),
             format!("{from} → {to}"),

@@ -16,6 +16,9 @@ const MIN_SAMPLES_PER_RUN: usize = 20;
 const MAX_DECISIONS_PER_RUN: usize = 1_000;
 const TOTAL_DECISION_BUDGET: usize = 20_000;
 const MIN_DECISIONS_PER_RUN: usize = 10;
+/// Maximum number of scaling decisions that all runs together record for `decisions.csv`. It bounds the file
+/// size and the memory use if autoscalers scale every few seconds for days.
+const MAX_CSV_DECISIONS: usize = 2_000_000;
 /// Maximum number of rows in `samples.csv` at one row per second (about 23 days). Longer experiments are
 /// downsampled to `DOWNSAMPLED_ROWS` rows.
 const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
@@ -37,6 +40,11 @@ pub(crate) fn sampling_intervals(experiment: &Experiment, run_count: usize) -> I
 /// Returns how many scaling decisions of each run are stored in `results.json`.
 pub(crate) fn max_stored_decisions(experiment: &Experiment) -> usize {
     (TOTAL_DECISION_BUDGET / experiment.run_count()).clamp(MIN_DECISIONS_PER_RUN, MAX_DECISIONS_PER_RUN)
+}
+
+/// Returns how many scaling decisions of each run are recorded for `decisions.csv`.
+pub(crate) fn max_csv_decisions(experiment: &Experiment) -> usize {
+    MAX_CSV_DECISIONS / experiment.run_count()
 }
 
 impl Results {
@@ -70,10 +78,10 @@ impl Run {
     }
 
     fn halve_longest_list(&mut self) -> bool {
-        let decision_count = self.decisions.len() + self.later_decisions.len();
+        let decision_count = self.decisions.len() + self.csv_only_decisions.len();
         if decision_count > self.samples.len().max(self.csv_rows.len()) {
             self.decisions.truncate(decision_count / 2);
-            self.later_decisions.truncate(decision_count / 2 - self.decisions.len());
+            self.csv_only_decisions.truncate(decision_count / 2 - self.decisions.len());
         } else if self.csv_rows.len() > self.samples.len() {
             if self.csv_row_stats.is_empty() {
                 self.csv_row_stats = stats_of_single_samples(self.csv_rows.iter());

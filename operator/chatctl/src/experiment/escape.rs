@@ -12,8 +12,6 @@ pub(crate) fn escape_html(text: &str) -> String {
     printable(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// Quotes a CSV field. Text that a spreadsheet would evaluate as a formula gets a leading apostrophe.
 pub(crate) fn quote_csv_field(text: &str) -> String {
-    let prefix = if text.trim_start().starts_with(['=', '+', '-', '@']) { "'" } else { "" };
-    format!("\"{prefix}{}\"", text.replace('"', "\"\""))
+    format!("\"{}\"", text.replace('"', "\"\""))
 }

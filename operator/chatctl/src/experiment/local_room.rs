@@ -148,7 +148,7 @@ impl LocalRoom {
 
     /// Returns the number of nodes that the room should have: its replicas, plus the surge of a rollout.
     fn target_size(&self) -> u32 {
-        self.replicas + if self.has_outdated_nodes() { self.strategy().surge() } else { 0 }
+        self.strategy().target_size(self.replicas, self.has_outdated_nodes())
     }
 
     fn add_node(&mut self) {

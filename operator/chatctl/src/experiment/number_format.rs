@@ -38,7 +38,7 @@ impl NumberFormat {
     }
 
     /// Formats a value with enough digits to show on which side of `limit` it lies.
-    pub(crate) fn value_beside_limit(self, value: f64, limit: f64) -> String {
+    pub(crate) fn format_against_limit(self, value: f64, limit: f64) -> String {
         let magnitude = if value == 0.0 { 0 } else { value.abs().log10().floor() as i32 };
         let significant = (SIGNIFICANT_DIGITS - 1 - magnitude).clamp(0, MAX_DECIMALS as i32) as usize;
         let decimals = decimals_to_compare(value, limit, if self.decimals == 0 { 0 } else { significant });
@@ -51,7 +51,7 @@ impl NumberFormat {
     }
 
     /// Formats a difference with its sign, and with enough digits to show on which side of `limit` it lies.
-    pub(crate) fn difference_beside_limit(self, difference: f64, limit: f64) -> String {
+    pub(crate) fn format_difference_against_limit(self, difference: f64, limit: f64) -> String {
         let decimals = decimals_to_compare(difference, limit, self.decimals);
         signed(difference, decimals) + self.difference_unit()
     }
@@ -116,10 +116,10 @@ mod tests {
             (0.12344, 0.1234, "0.12344%"),
             (99.996, 100.0, "99.996%"),
         ] {
-            assert_eq!(PERCENT.value_beside_limit(value, limit), text);
+            assert_eq!(PERCENT.format_against_limit(value, limit), text);
         }
-        assert_eq!(NumberFormat::COUNT.value_beside_limit(12.0, 10.0), "12");
-        assert_eq!(NumberFormat::COUNT.value_beside_limit(10.5, 10.0), "10.5");
+        assert_eq!(NumberFormat::COUNT.format_against_limit(12.0, 10.0), "12");
+        assert_eq!(NumberFormat::COUNT.format_against_limit(10.5, 10.0), "10.5");
     }
 
     #[test]

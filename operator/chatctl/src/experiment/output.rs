@@ -108,7 +108,7 @@ pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
 /// Regenerates the report, the charts and the CSV files from the results that were read from `out`.
 ///
 /// An existing `samples.csv` or `decisions.csv` is kept, because for long runs it has more rows than
-/// `results.json`. Returns a warning if `decisions.csv` was missing and could only be restored in part.
+/// `results.json`. Returns a warning if `decisions.csv` omits decisions.
 pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<Option<String>> {
     let samples_file = out.join(SAMPLES_FILE);
     if !samples_file.exists() {
@@ -116,7 +116,11 @@ pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<Option<String>
     }
     let decisions_file = out.join(decisions::FILE);
     let mut warning = None;
-    if !decisions_file.exists() && results.runs.iter().any(|run| run.decision_count.is_some()) {
+    if decisions_file.exists() {
+        let contents =
+            fs::read(&decisions_file).with_context(|| format!("cannot read {}", decisions_file.display()))?;
+        warning = decisions::incomplete_file_warning(results, &contents);
+    } else if results.runs.iter().any(|run| run.decision_count.is_some()) {
         write_atomically(&decisions_file, &decisions::csv(results))?;
         warning = decisions::incomplete_csv_warning(results);
     }

@@ -148,9 +148,11 @@ impl<'a> ParetoFront<'a> {
     /// Arms are compared in groups, one for each parameter sweep or autoscaler type. In order of priority,
     /// this selects:
     ///
-    /// 1. The cheapest arm of each group.
-    /// 2. Arms that are the only member of their group.
-    /// 3. Arms on the Pareto front.
+    /// 1. The first arm, which is the baseline for differences.
+    /// 2. The cheapest arm of each group that meets the objective.
+    /// 3. Arms that are the only member of their group.
+    /// 4. Other arms that meet the objective.
+    /// 5. Arms on the Pareto front.
     ///
     /// Ties go to the arm whose waiting time is closest to `max_waiting_percent`. The result is in the order
     /// of the manifest.
@@ -160,7 +162,9 @@ impl<'a> ParetoFront<'a> {
             let is_alone = self.points.iter().filter(|other| other.group == point.group).count() == 1;
             let is_cheapest = cheapest.iter().any(|other| std::ptr::eq(*other, point));
             let distance = ((point.waiting + 1e-3) / (self.max_waiting_percent + 1e-3)).ln().abs();
-            ((!is_cheapest, !is_alone, !point.is_on_front), distance)
+            let is_first = std::ptr::eq(&self.points[0], point);
+            let meets_objective = !point.has_failed && point.waiting <= self.max_waiting_percent;
+            ((!is_first, !is_cheapest, !is_alone, !meets_objective, !point.is_on_front), distance)
         };
         let mut ranked: Vec<_> =
             self.points.iter().enumerate().map(|(index, point)| (rank(point), index)).collect();
@@ -185,7 +189,7 @@ impl<'a> ParetoFront<'a> {
                 format!(
                     " The closest is {}, with {}.",
                     point.runs.arm.name,
-                    WAITING.format.value_beside_limit(point.waiting, objective)
+                    WAITING.format.format_against_limit(point.waiting, objective)
                 )
             });
             let sentence = format!(

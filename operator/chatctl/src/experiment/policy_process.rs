@@ -12,6 +12,7 @@ use std::{
 
 use anstream::eprint;
 use autoscaler::{Decision, Observation};
+use chatctl::plugin::sanitize_line;
 use elasticity::controller::explained_decision;
 use operator::api;
 use rustix::{
@@ -271,12 +272,11 @@ fn parse_reply(line: &str) -> Option<Reply> {
 impl Reply {
     /// Returns the reason for scaling to `replicas`, which is the requested number clamped to the arm's bounds.
     fn explain(&self, replicas: u32) -> String {
-        let one_line =
-            |text: &str| truncate_for_message(&text.split_whitespace().collect::<Vec<_>>().join(" "));
+        let format_reason = |text: &str| format!(": {}", truncate_for_message(&sanitize_line(text.trim())));
         let own_reason = match &self.reason {
             Value::Null => String::new(),
-            Value::String(text) => format!(": {}", one_line(text)),
-            other => format!(": {}", one_line(&other.to_string())),
+            Value::String(text) => format_reason(text),
+            other => format_reason(&other.to_string()),
         };
         let bound = match self.replicas.cmp(&replicas) {
             Ordering::Equal => String::new(),

@@ -4,7 +4,7 @@ use std::{fs, num::NonZero, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
 use elasticity::{
-    decision::ScalingDecision,
+    decision::RecordedDecision,
     interval::IntervalStats,
     metrics::Summary,
     recorder::{Intervals, Recorder, Recording},
@@ -99,12 +99,12 @@ pub(crate) struct Run {
     pub(crate) decision_count: Option<usize>,
     /// The earliest scaling decisions, as many as fit into `results.json`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) decisions: Vec<ScalingDecision>,
+    pub(crate) decisions: Vec<RecordedDecision>,
     /// The remaining scaling decisions, which appear only in `decisions.csv`.
     ///
     /// Empty if the run was loaded from `results.json`.
     #[serde(skip)]
-    pub(crate) later_decisions: Vec<ScalingDecision>,
+    pub(crate) csv_only_decisions: Vec<RecordedDecision>,
     pub(crate) samples: Vec<Sample>,
     /// Rows of `samples.csv` for this run. They can have a finer time resolution than `samples`.
     ///
@@ -125,6 +125,7 @@ pub(crate) struct ArmRuns<'a> {
 impl Trial<'_> {
     pub(crate) fn recorder(&self, intervals: Intervals) -> Recorder {
         let mut recorder = Recorder::new(self.metrics_config(), intervals);
+        recorder.set_max_decisions(downsampling::max_csv_decisions(self.experiment));
         let windows = thresholds::windows(&self.experiment.spec);
         if windows.is_empty() {
             return recorder;
@@ -223,7 +224,7 @@ impl Run {
     pub(crate) fn new(trial: &Trial<'_>, recording: Recording) -> Self {
         let mut decisions = recording.decisions;
         let stored_count = decisions.len().min(downsampling::max_stored_decisions(trial.experiment));
-        let later_decisions = decisions.split_off(stored_count);
+        let csv_only_decisions = decisions.split_off(stored_count);
         decisions.shrink_to_fit();
         Self {
             arm: trial.arm.name.clone(),
@@ -238,15 +239,18 @@ impl Run {
             start_seconds: None,
             decision_count: Some(recording.decision_count),
             decisions,
-            later_decisions,
+            csv_only_decisions,
             samples: recording.samples,
             csv_rows: recording.rows,
             csv_row_stats: recording.row_stats,
         }
     }
 
-    /// Returns a run that has only this run's metrics within `window`, or within the whole run if `window`
-    /// is `None`. Returns `None` if the window was not recorded.
+    /// Returns a stand-in for this run whose summary covers only `window`, so that code that evaluates runs
+    /// can also evaluate time windows. The stand-in has no samples or decisions.
+    ///
+    /// If `window` is `None`, the summary covers the whole run. Returns `None` if the window was not
+    /// recorded.
     pub(crate) fn metrics_within(&self, window: Option<TimeWindow>) -> Option<Self> {
         let summary = match window {
             None => self.summary,

@@ -1,6 +1,7 @@
 //! Warnings about experiment settings that are valid but probably unintended.
 
 use elasticity::simulation::Fault;
+use operator::api::Threshold;
 
 use super::{
     arm::{Arm, Scaler},
@@ -10,9 +11,25 @@ use super::{
 
 /// Returns a warning for each kind of questionable setting in the experiment.
 pub(super) fn settings_warnings(experiment: &Experiment) -> Vec<String> {
-    let warnings =
-        [speed_warning(experiment), scale_up_warning(&experiment.arms), operator_restart_warning(experiment)];
+    let warnings = [
+        speed_warning(experiment),
+        scale_up_warning(&experiment.arms),
+        operator_restart_warning(experiment),
+        threshold_warning(&experiment.spec.thresholds),
+    ];
     warnings.into_iter().flatten().chain(ignored_field_warnings(&experiment.arms)).collect()
+}
+
+/// Returns a warning if a threshold's minimum is above its maximum. This is not an error, because released
+/// versions accept such a file.
+fn threshold_warning(thresholds: &[Threshold]) -> Option<String> {
+    thresholds.iter().enumerate().find_map(|(index, threshold)| {
+        let (min, max) = threshold.min.zip(threshold.max).filter(|(min, max)| min > max)?;
+        Some(format!(
+            "Warning: in spec.thresholds[{index}], min ({min}) is above max ({max}), so no value is within the limits. \
+             Swap the limits, or remove one of them."
+        ))
+    })
 }
 
 /// Returns a warning if the load is sped up while an autoscaler still runs in real time.

@@ -156,7 +156,7 @@ impl SimulationCheck {
         (worst.nodes_error_percent > MAX_ERROR_PERCENT).then(|| {
             format!(
                 "the simulated node count has a mean error of {} in arm {:?}, and the limit is {MAX_ERROR_PERCENT}%",
-                NODE_ERROR_FORMAT.value_beside_limit(worst.nodes_error_percent, MAX_ERROR_PERCENT),
+                NODE_ERROR_FORMAT.format_against_limit(worst.nodes_error_percent, MAX_ERROR_PERCENT),
                 worst.arm
             )
         })

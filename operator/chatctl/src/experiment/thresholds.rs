@@ -153,8 +153,8 @@ fn check_arm(
         _ => return Ok(()),
     };
     let value = match measurement {
-        Measurement::Median(value) => column.format.value_beside_limit(value, limit),
-        Measurement::ExactDifference(value) => column.format.difference_beside_limit(value, limit),
+        Measurement::Median(value) => column.format.format_against_limit(value, limit),
+        Measurement::ExactDifference(value) => column.format.format_difference_against_limit(value, limit),
         Measurement::EstimatedDifference(difference) => column.format.confidence_interval(&difference, limit),
     };
     Err(match &threshold.versus {
@@ -182,17 +182,17 @@ fn measure(
         restricted.ok_or("a run has no sample in the time window")
     };
     let restricted = restrict(runs)?;
-    let runs = ArmRuns { arm: runs.arm, all: restricted.iter().collect() };
-    let median = column.median(results, &runs).ok_or_else(|| column.why_unavailable(results))?;
+    let in_window = ArmRuns { arm: runs.arm, all: restricted.iter().collect() };
+    let median = column.median(results, &in_window).ok_or_else(|| column.why_unavailable(results, runs))?;
     let Some(versus) = &threshold.versus else { return Ok(Measurement::Median(median)) };
 
     let base = base.ok_or_else(|| format!("the arm {versus} completed no run"))?;
     let restricted_base = restrict(base)?;
-    let base = ArmRuns { arm: base.arm, all: restricted_base.iter().collect() };
-    let base_median = column.median(results, &base);
-    let base_median =
-        base_median.ok_or_else(|| format!("in the arm {versus}: {}", column.why_unavailable(results)))?;
-    match column.paired_difference(results, &base, &runs) {
+    let base_in_window = ArmRuns { arm: base.arm, all: restricted_base.iter().collect() };
+    let base_median = column.median(results, &base_in_window);
+    let base_median = base_median
+        .ok_or_else(|| format!("in the arm {versus}: {}", column.why_unavailable(results, base)))?;
+    match column.paired_difference(results, &base_in_window, &in_window) {
         Some(difference) => Ok(Measurement::EstimatedDifference(difference)),
         None if results.is_simulated() => {
             Ok(Measurement::ExactDifference(statistics::difference(median, base_median)))
@@ -245,6 +245,24 @@ mod tests {
         let mut silent_room = results(STEADY, THREE_NODES, &["thresholds: [{figure: p99Ms, max: 99}]"]);
         silent_room.simulated_start_seconds = None;
         assert!(check(&silent_room).unwrap_err().0.contains("no message was acknowledged"));
+    }
+
+    #[test]
+    fn a_window_shorter_than_the_forecast_horizon_is_given_as_the_cause() {
+        let text = outcome(
+            "{start: 300, stages: [{duration: 10m, target: 300}]}",
+            "[{name: a, room: {autoscaling: {maxReplicas: 9, objective: {waitingPercent: 0.1}}}}]",
+            &["thresholds: [{figure: forecastErrorPercent, from: 60s, to: 62s, max: 99}]"],
+        );
+        assert!(text.contains("make the window longer"), "{text}");
+    }
+
+    #[test]
+    fn a_minimum_above_the_maximum_causes_a_warning() {
+        let thresholds =
+            "thresholds: [{figure: peakNodes, min: 3, max: 3}, {figure: peakNodes, min: 5, max: 1}]";
+        let notes = results(STEADY, THREE_NODES, &[thresholds]).notes.concat();
+        assert!(notes.contains("spec.thresholds[1]") && !notes.contains("spec.thresholds[0]"), "{notes}");
     }
 
     #[test]

@@ -26,6 +26,7 @@ use clap::{Args, Parser, Subcommand};
 
 use connection::Connection;
 use output::Format;
+pub use output::sanitize_line;
 
 /// File name of the plugin's binary, which kubectl uses to discover the plugin.
 pub const BINARY_NAME: &str = "kubectl-chatroom";

@@ -49,7 +49,7 @@ pub(super) fn print_to_stderr(line: &str) {
 /// Converts `text` to a single line that is safe to print on a terminal.
 ///
 /// Line breaks and tabs become spaces, and other control characters are escaped.
-pub(super) fn sanitize_line(text: &str) -> String {
+pub fn sanitize_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for char in text.chars() {
         match char {

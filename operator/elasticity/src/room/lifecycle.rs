@@ -106,8 +106,7 @@ impl Room {
     }
 
     fn target_size(&self) -> u32 {
-        let surge = if self.has_outdated_nodes() { self.strategy.surge() } else { 0 };
-        self.replicas.saturating_add(surge)
+        self.strategy.target_size(self.replicas, self.has_outdated_nodes())
     }
 
     fn has_outdated_nodes(&self) -> bool {

@@ -69,7 +69,7 @@ fn the_overlay_has_axis_titles_and_a_legend_entry_for_each_arm() {
         results(STEP, "[{name: a, room: {replicas: [3, 4]}}]", &["faults: [{at: 9s, killNodes: 1}]"]);
     let svg = svg_of(&results, "arms-nodes.svg");
     for text in
-        ["Running nodes", "Time (s)", "60", "needed", "a (replicas 3)", "a (replicas 4)", "injected fault"]
+        ["Running nodes", "Time (s)", "60", "needed", "a (replicas 3)", "a (replicas 4)", "nodes killed"]
     {
         assert!(has_text(&svg, text), "{text}");
     }
@@ -99,7 +99,7 @@ fn the_points_of_the_pareto_chart_span_its_area() {
         for (run, waiting) in results.runs.iter_mut().zip(waiting) {
             run.summary.waiting_percent = waiting;
         }
-        let figure = trade_off::figure(&ParetoFront::from_results(&results));
+        let figure = trade_off::figure(&ParetoFront::from_results(&results), &[]);
         let assert_spanned = |axis: &Axis, coordinate: fn(&Point) -> f64| {
             let mut fractions: Vec<f64> =
                 figure.tooltips.iter().map(|(point, _)| axis.fraction(coordinate(point))).collect();
@@ -119,7 +119,7 @@ fn identical_arms_can_be_charted() {
         "[{name: a, room: {replicas: 9}}, {name: b, room: {replicas: 9}}]",
         &["slo: {waitingPercent: 0}"],
     );
-    let Figure { x_axis, y_axis, .. } = trade_off::figure(&ParetoFront::from_results(&results));
+    let Figure { x_axis, y_axis, .. } = trade_off::figure(&ParetoFront::from_results(&results), &[]);
     assert!((0.0..1.0).contains(&x_axis.fraction(9.0)) && (0.0..1.0).contains(&y_axis.fraction(0.0)));
 }
 
@@ -130,4 +130,63 @@ fn markers_differ_without_colour() {
         .map(|marker| (marker.shape, marker.is_filled))
         .collect();
     assert!(looks.iter().enumerate().all(|(index, look)| !looks[..index].contains(look)), "{looks:?}");
+}
+
+#[test]
+fn an_arm_has_the_same_marker_in_every_chart() {
+    // With 14 arms, the Pareto chart has too few markers for all of them.
+    for sizes in ["[1, 2, 3, 4, 5, 6, 7]", "[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14]"] {
+        let results = results(STEP, &format!("[{{name: a, room: {{replicas: {sizes}}}}}]"), &[]);
+        let markers = ["front.svg", "arms-nodes.svg", "arms-waiting.svg"]
+            .map(|file| marker_in_legend(&svg_of(&results, file), "a (replicas 4)"));
+        assert!(markers.iter().all(|marker| *marker == markers[0]), "{sizes}: {markers:?}");
+    }
+}
+
+/// Returns the attributes and the number of corners of the marker that is beside `label` in the legend.
+fn marker_in_legend(svg: &str, label: &str) -> (String, usize) {
+    let (before_label, _) = svg.split_once(&format!(">\n{label}\n</text>")).unwrap();
+    let (_, text_attributes) = before_label.rsplit_once("<text ").unwrap();
+    let values: Vec<&str> = text_attributes.split('"').collect();
+    let (label_x, label_y): (i32, i32) = (values[1].parse().unwrap(), values[3].parse().unwrap());
+    let symbol_columns = label_x - style::units(legend::LABEL_OFFSET)..label_x;
+    let is_beside_label = |corner: &str| {
+        let (x, y) = corner.split_once(',').unwrap();
+        symbol_columns.contains(&x.parse().unwrap())
+            && (y.parse::<i32>().unwrap() - label_y).abs() < style::units(legend::LINE_HEIGHT / 2.0)
+    };
+    // A symbol's marker is drawn after its line.
+    let marker = svg.lines().rev().find_map(|element| {
+        let (attributes, rest) = element.split_once("points=\"")?;
+        let corners: Vec<&str> = rest.split('"').next()?.split_whitespace().collect();
+        is_beside_label(corners.first()?).then(|| (attributes.to_owned(), corners.len()))
+    });
+    marker.unwrap()
+}
+
+#[test]
+fn the_overlay_shows_the_first_arm_and_prefers_arms_that_meet_the_objective() {
+    let results = results(STEP, "[{name: a, room: {replicas: [1, 2, 3, 5, 6, 7, 8]}}]", &[]);
+    let svg = svg_of(&results, "arms-nodes.svg");
+    let shown: Vec<_> = (1..=8).filter(|size| has_text(&svg, &format!("a (replicas {size})"))).collect();
+    assert_eq!(shown, [1, 5, 6, 7, 8]);
+}
+
+#[test]
+fn a_dashed_line_is_one_element() {
+    let stages = ["{duration: 4s, target: 900}, {duration: 4s, target: 100}"; 50].join(", ");
+    let results =
+        results(&format!("{{start: 100, stages: [{stages}]}}"), "[{name: a, hindsight: {lead: 1s}}]", &[]);
+    let line_count = svg_of(&results, "01-a-nodes.svg").matches("<polyline").count();
+    assert!(line_count < 50, "{line_count}");
+}
+
+#[test]
+fn each_kind_of_fault_has_one_legend_entry() {
+    let faults = "faults: [{at: 5s, killNodes: 1}, {at: 9s, killNodes: 2}, {at: 20s, rollout: true}, \
+                  {at: 30s, restartOperator: true}, {at: 40s, reconnectPercent: 5}]";
+    let svg = svg_of(&results(STEP, "[{name: a, room: {replicas: 4}}]", &[faults]), "01-a-nodes.svg");
+    for label in ["nodes killed", "rollout", "operator restart", "clients disconnected"] {
+        assert_eq!(svg.matches(&format!(">\n{label}\n</text>")).count(), 1, "{label}");
+    }
 }

@@ -6,14 +6,17 @@
 use std::collections::BTreeMap;
 
 use contract::duration::Span;
-use elasticity::interval::{IntervalStats, Spread};
+use elasticity::interval::{IntervalStats, MinMeanMax};
+use operator::api::Fault;
 use plotters::style::RGBColor;
 
 use super::{
     super::results::{Results, Run},
     axis::Axis,
     figure::{Figure, Layer, Mark, Point},
-    style::{BLACK, BLUE, Dash, GREY, LIGHT_BLUE, LIGHT_GREY, LIGHT_RED, Marker, PALE_BLUE, RED, Stroke},
+    style::{
+        BLACK, BLUE, Dash, GREY, LIGHT_BLUE, LIGHT_GREY, LIGHT_RED, Marker, PALE_BLUE, RED, Shape, Stroke,
+    },
     time_axis::time_axis,
 };
 
@@ -39,7 +42,28 @@ pub(super) struct Scale {
     max_latency_ms: f64,
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
-    fault_seconds: Vec<f64>,
+    faults: Vec<FaultLine>,
+}
+
+/// The vertical line that shows an injected fault.
+struct FaultLine {
+    seconds: f64,
+    /// Legend text for this kind of fault.
+    label: &'static str,
+    /// Shape of the marker at the top of the line.
+    shape: Shape,
+}
+
+impl FaultLine {
+    fn new(fault: &Fault) -> Option<Self> {
+        let (label, shape) = match fault {
+            Fault { kill_nodes: Some(_), .. } => ("nodes killed", Shape::InvertedTriangle),
+            Fault { restart_operator: true, .. } => ("operator restart", Shape::Square),
+            Fault { rollout: true, .. } => ("rollout", Shape::Diamond),
+            Fault { .. } => ("clients disconnected", Shape::Circle),
+        };
+        Some(Self { seconds: fault.at.0.parse::<Span>().ok()?.as_secs() as f64, label, shape })
+    }
 }
 
 impl Scale {
@@ -52,7 +76,6 @@ impl Scale {
             runs.iter().flat_map(|run| &run.samples).map(|sample| sample.nodes.values().sum::<u32>());
         let slo = results.experiment.slo.as_ref();
         let slo_ms = slo.and_then(|slo| slo.acknowledged_within_milliseconds).map(f64::from);
-        let faults = results.experiment.faults.iter().filter_map(|fault| fault.at.0.parse::<Span>().ok());
         Self {
             time: time_axis(max_of(&|_, stats| stats.to_seconds), results.calendar),
             max_nodes: max_of(&|series, stats| {
@@ -61,16 +84,23 @@ impl Scale {
             max_clients: node_totals.map(f64::from).fold(max_of(&|_, stats| stats.clients.max), f64::max),
             max_latency_ms: max_of(&|_, stats| stats.p99_ms.max).max(slo_ms.unwrap_or_default()),
             slo_ms,
-            fault_seconds: faults.map(|at| at.as_secs() as f64).collect(),
+            faults: results.experiment.faults.iter().filter_map(FaultLine::new).collect(),
         }
     }
 
     /// Completes a chart with the time axis and a vertical line for each fault.
     fn figure(&self, description: String, y_axis: Axis, mut layers: Vec<Layer>) -> Figure {
-        for (index, seconds) in self.fault_seconds.iter().enumerate() {
-            let points = vec![(*seconds, 0.0), (*seconds, y_axis.range.end)];
-            let line = Mark::Line { points, stroke: FAULT_LINE };
-            layers.push(if index == 0 { line.labelled("injected fault") } else { line.unlabelled() });
+        for (index, &FaultLine { seconds, label, shape }) in self.faults.iter().enumerate() {
+            let top = (seconds, y_axis.range.end);
+            let marker = Marker { shape, colour: GREY, radius: 4.5, is_filled: true };
+            let line = Mark::MarkedLine {
+                points: vec![(seconds, 0.0), top],
+                stroke: FAULT_LINE,
+                marked: vec![top],
+                marker,
+            };
+            let is_in_legend = self.faults[..index].iter().any(|earlier| earlier.label == label);
+            layers.push(if is_in_legend { line.unlabelled() } else { line.labelled(label) });
         }
         Figure {
             description,
@@ -132,16 +162,16 @@ impl<'a> Series<'a> {
 
     /// Returns a suffix for the title of the time axis, with the length of the merged intervals.
     fn interval_note(&self) -> String {
-        self.merged_span.map(|span| format!("; intervals of {}", format_span(span))).unwrap_or_default()
+        self.merged_span.map(|span| format!("; intervals of {span}")).unwrap_or_default()
     }
 
     /// Returns a line for a measurement. If samples were merged, the line is the mean and has a band.
-    fn spread_layers(&self, name: &str, spread: fn(&IntervalStats) -> Spread) -> Vec<Layer> {
-        let mean = self.line(|stats| spread(stats).mean, MAIN_LINE);
+    fn measurement_layers(&self, name: &str, measurement: fn(&IntervalStats) -> MinMeanMax) -> Vec<Layer> {
+        let mean = self.line(|stats| measurement(stats).mean, MAIN_LINE);
         if self.merged_span.is_none() {
             return vec![mean.labelled(name)];
         }
-        let band = self.band(|stats| spread(stats).min, |stats| spread(stats).max, LIGHT_BLUE);
+        let band = self.band(|stats| measurement(stats).min, |stats| measurement(stats).max, LIGHT_BLUE);
         vec![band.labelled(format!("{name} (min. to max.)")), mean.labelled(format!("{name} (mean)"))]
     }
 
@@ -149,14 +179,6 @@ impl<'a> Series<'a> {
         let mut figure = scale.figure(description, y_axis, layers);
         figure.x_axis.title += &self.interval_note();
         figure
-    }
-}
-
-fn format_span(span: Span) -> String {
-    match span.as_secs() {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{:.1} min", seconds as f64 / 60.0),
-        seconds => format!("{:.1} h", seconds as f64 / 3_600.0),
     }
 }
 
@@ -180,7 +202,7 @@ pub(super) fn nodes(run: &Run, scale: &Scale) -> Figure {
         layers.push(series.band(used, serving, PALE_BLUE).labelled("over-provisioned"));
         layers.push(series.band(used, needed, LIGHT_RED).labelled("under-provisioned"));
     }
-    layers.extend(series.spread_layers("serving", |stats| stats.serving));
+    layers.extend(series.measurement_layers("serving", |stats| stats.serving));
     let running = series.line(|stats| stats.max_running.into(), SECONDARY_LINE);
     layers.push(running.labelled(series.max_label("running")));
     layers.push(series.line(needed, DEMAND_LINE).labelled(series.max_label("needed")));
@@ -195,7 +217,7 @@ pub(super) fn clients(run: &Run, scale: &Scale) -> Figure {
         run.samples.iter().all(|sample| !sample.nodes.is_empty() || sample.totals.running == 0);
     let is_stacked = series.merged_span.is_none() && has_node_data && point_count <= MAX_STACKED_POINTS;
     let mut layers = if is_stacked { stacked_connections(&series) } else { Vec::new() };
-    layers.extend(series.spread_layers("demand", |stats| stats.clients));
+    layers.extend(series.measurement_layers("demand", |stats| stats.clients));
     let waiting = series.line(|stats| stats.max_waiting.into(), SECONDARY_LINE);
     layers.push(waiting.labelled(series.max_label("waiting")));
     let y_axis = Axis::from_zero("Clients", scale.max_clients);
@@ -242,7 +264,7 @@ fn stacked_connections(series: &Series<'_>) -> Vec<Layer> {
 /// Returns the chart of the p99 latency from sending a message to its acknowledgement.
 pub(super) fn latency(run: &Run, scale: &Scale) -> Figure {
     let series = Series::of(run);
-    let mut layers = series.spread_layers("p99 latency", |stats| stats.p99_ms);
+    let mut layers = series.measurement_layers("p99 latency", |stats| stats.p99_ms);
     layers.extend(scale.slo_ms.map(|slo_ms| series.line(|_| slo_ms, DEMAND_LINE).labelled("SLO")));
     let y_axis = Axis::from_zero("Latency (ms)", scale.max_latency_ms);
     series.figure(scale, format!("Acknowledgement latency of {}", run.arm), y_axis, layers)

@@ -1,6 +1,6 @@
 //! Scatter plot of client waiting time against cost, with one point per arm and the Pareto front.
 
-use std::ops::Range;
+use std::{cmp::Reverse, ops::Range};
 
 use super::{
     super::{
@@ -30,8 +30,15 @@ struct WaitingAxis {
     floor: f64,
 }
 
-pub(super) fn figure(front: &ParetoFront<'_>) -> Figure {
-    let x_axis = fitted_axis("Cost (node minutes", bounds(front.points.iter().map(|point| point.cost)));
+/// The arms that share a marker and a legend entry.
+struct MarkerGroup<'a> {
+    label: &'a str,
+    points: Vec<&'a Point<'a>>,
+}
+
+/// Returns the chart. The arms in `overlaid` get the markers that they have in the charts that overlay arms.
+pub(super) fn figure(front: &ParetoFront<'_>, overlaid: &[&Point<'_>]) -> Figure {
+    let x_axis = fitted_axis("Cost", "node minutes", bounds(front.points.iter().map(|point| point.cost)));
     let WaitingAxis { axis: y_axis, floor } = waiting_axis(front);
     let position = |point: &Point<'_>| (point.cost, point.waiting.max(floor));
 
@@ -48,7 +55,10 @@ pub(super) fn figure(front: &ParetoFront<'_>) -> Figure {
         layers
             .push(Mark::Line { points: optimal, stroke: Stroke::solid(BLACK, 1.0) }.labelled("Pareto front"));
     }
-    for (index, (label, points)) in legend_groups(front).into_iter().enumerate() {
+    let mut groups: Vec<_> = marker_groups(front, overlaid).into_iter().enumerate().collect();
+    // Draw large groups first, so that they do not hide single arms.
+    groups.sort_by_key(|(_, group)| Reverse(group.points.len()));
+    for (index, MarkerGroup { label, points }) in groups {
         let points = points.into_iter().map(position).collect();
         layers.push(Mark::Markers { points, marker: Marker::for_series(index) }.labelled(label));
     }
@@ -74,17 +84,28 @@ pub(super) fn figure(front: &ParetoFront<'_>) -> Figure {
     }
 }
 
-/// Returns the label and the arms of each marker. If there are enough markers, each arm has its own.
-fn legend_groups<'a>(front: &'a ParetoFront<'_>) -> Vec<(&'a str, Vec<&'a Point<'a>>)> {
+/// Returns the arms of each marker, in the order of [`Marker::for_series`].
+///
+/// The overlaid arms come first, with one marker each. If there are too few markers for the remaining arms,
+/// the arms of a sweep or an autoscaler type share a marker.
+fn marker_groups<'a>(front: &'a ParetoFront<'_>, overlaid: &[&'a Point<'a>]) -> Vec<MarkerGroup<'a>> {
+    let single = |point: &'a Point<'a>| MarkerGroup { label: &point.runs.arm.name, points: vec![point] };
+    let mut groups: Vec<_> = overlaid.iter().copied().map(single).collect();
+    let remaining =
+        front.points.iter().filter(|point| !overlaid.iter().any(|other| std::ptr::eq(*other, *point)));
     if front.points.len() <= DISTINCT_MARKER_COUNT {
-        return front.points.iter().map(|point| (&*point.runs.arm.name, vec![point])).collect();
+        groups.extend(remaining.map(single));
+        return groups;
     }
-    let members = |group| front.points.iter().filter(|point| point.group == group).collect();
-    let mut groups: Vec<(&str, Vec<_>)> =
-        front.groups().into_iter().map(|group| (group, members(group))).collect();
+    for label in front.groups() {
+        let points: Vec<_> = remaining.clone().filter(|point| point.group == label).collect();
+        if !points.is_empty() {
+            groups.push(MarkerGroup { label, points });
+        }
+    }
     if groups.len() > DISTINCT_MARKER_COUNT {
-        let others = groups.drain(DISTINCT_MARKER_COUNT - 1..).flat_map(|(_, points)| points).collect();
-        groups.push(("other arms", others));
+        let points = groups.drain(DISTINCT_MARKER_COUNT - 1..).flat_map(|group| group.points).collect();
+        groups.push(MarkerGroup { label: "other arms", points });
     }
     groups
 }
@@ -93,25 +114,30 @@ fn bounds(values: impl Iterator<Item = f64> + Clone) -> Range<f64> {
     values.clone().fold(f64::INFINITY, f64::min)..values.fold(0.0, f64::max)
 }
 
-/// Returns an axis that is just wide enough for `values`. `title_start` ends inside the unit's parentheses.
-fn fitted_axis(title_start: &str, values: Range<f64>) -> Axis {
+/// Returns an axis that is just wide enough for `values`.
+fn fitted_axis(quantity: &str, unit: &str, values: Range<f64>) -> Axis {
     let Range { start: min, end: max } = values;
     if min > 0.0 && max / min > MAX_LINEAR_RATIO {
-        return logarithmic_axis(title_start, min..max);
+        return logarithmic_axis(quantity, unit, min..max);
     }
     let spread = [max - min, max, 1.0].into_iter().find(|spread| *spread > max * 1e-6).unwrap_or(1.0);
-    let mut axis = Axis::linear(&format!("{title_start})"), min - spread * PADDING..max + spread * PADDING);
+    let mut axis =
+        Axis::linear(&format!("{quantity} ({unit})"), min - spread * PADDING..max + spread * PADDING);
     axis.ticks.retain(|tick| tick.value >= 0.0);
     axis
 }
 
-fn logarithmic_axis(title_start: &str, values: Range<f64>) -> Axis {
+fn logarithmic_axis(quantity: &str, unit: &str, values: Range<f64>) -> Axis {
     let padding = (values.end / values.start).powf(PADDING);
-    Axis::logarithmic(&format!("{title_start}, log scale)"), values.start / padding..values.end * padding)
+    Axis::logarithmic(
+        &format!("{quantity} ({unit}, log scale)"),
+        values.start / padding..values.end * padding,
+    )
 }
 
 fn waiting_axis(front: &ParetoFront<'_>) -> WaitingAxis {
-    const TITLE_START: &str = "Waiting (% of client time";
+    const QUANTITY: &str = "Waiting";
+    const UNIT: &str = "% of client time";
     let arms = front.points.iter().map(|point| point.waiting);
     let Range { start: min, end: max } = bounds(arms.clone());
     let objective = front.max_waiting_percent;
@@ -124,11 +150,11 @@ fn waiting_axis(front: &ParetoFront<'_>) -> WaitingAxis {
         let all = bounds(values);
         // Starting at zero keeps the axis linear.
         let start = if has_unresolved { 0.0 } else { all.start };
-        return WaitingAxis { axis: fitted_axis(TITLE_START, start..all.end), floor: 0.0 };
+        return WaitingAxis { axis: fitted_axis(QUANTITY, UNIT, start..all.end), floor: 0.0 };
     }
     // A logarithmic axis has no zero, so the lowest values get their own tick below the others.
     let floor = 10_f64.powf((resolved.start / 2.0).log10().floor()).max(MIN_WAITING_PERCENT);
-    let mut axis = logarithmic_axis(TITLE_START, floor..resolved.end);
+    let mut axis = logarithmic_axis(QUANTITY, UNIT, floor..resolved.end);
     axis.ticks.retain(|tick| tick.value > floor * 1.5);
     axis.ticks.insert(0, Tick { value: floor, label: format!("≤{}", floor as f32) });
     WaitingAxis { axis, floor }

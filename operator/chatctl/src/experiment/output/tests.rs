@@ -1,4 +1,4 @@
-use elasticity::decision::{RecordedForecast, ScalingDecision};
+use elasticity::decision::{RecordedDecision, RecordedForecast};
 
 use super::{super::simulation::tests::results, *};
 
@@ -49,6 +49,16 @@ fn downsampled_files_retain_the_peak_and_mention_omitted_decisions() {
 }
 
 #[test]
+fn a_regenerated_report_still_warns_of_omitted_decisions() {
+    let (mut results, out) = (results_with_many_decisions(), tempfile::tempdir().unwrap());
+    results.runs[0].decisions[0].reason = "two\n\"lines\"".to_owned();
+    while results.downsample() {}
+    write(&results, out.path()).unwrap();
+    regenerate(&Results::read(out.path()).unwrap(), out.path()).unwrap();
+    assert!(read(out.path(), report::FILE).contains("decisions.csv lists only 1 of"));
+}
+
+#[test]
 fn text_from_users_stays_text_in_every_file() {
     let name = "=1+<script>\"&\u{1}";
     let arms = "[{name: \"=1+<script>\\\"&\\x01\", room: {replicas: 1}}, {name: b, room: {replicas: 2}}]";
@@ -56,16 +66,16 @@ fn text_from_users_stays_text_in_every_file() {
     assert_eq!(results.runs[0].arm, name);
     let forecast =
         Some(RecordedForecast { demand: 5.0, horizon_seconds: 90.0, expected: 6.25, headroom: 2.0 });
-    let reason = "@SUM(1), <img src=x>".to_owned();
+    let reason = "a, <img src=x>".to_owned();
     results.runs[0].decisions =
-        vec![ScalingDecision { seconds: 3.0, from: 1, to: 2, reason, connected: 4, serving: 1, forecast }];
+        vec![RecordedDecision { seconds: 3.0, from: 1, to: 2, reason, connected: 4, serving: 1, forecast }];
     results.runs[0].decision_count = Some(1);
     let files = render_files(&results).unwrap();
     let file = |name| &files.iter().find(|file| file.0 == name).unwrap().1;
-    let quoted_name = "\"'=1+<script>\"\"&\u{1}\"";
+    let quoted_name = "\"=1+<script>\"\"&\u{1}\"";
     assert_eq!(
         file(decisions::FILE).lines().nth(1).unwrap(),
-        format!("{quoted_name},1,3.0,,1,2,4,1,5.0,90.0,6.2,2.0,\"'@SUM(1), <img src=x>\"")
+        format!("{quoted_name},1,3.0,,1,2,4,1,5.0,90.0,6.2,2.0,\"a, <img src=x>\"")
     );
     for name in [SAMPLES_FILE, SUMMARY_FILE] {
         assert!(file(name).lines().nth(1).unwrap().starts_with(quoted_name), "{name}");

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use autoscaler::Load;
-use elasticity::decision::ScalingDecision;
+use elasticity::decision::RecordedDecision;
 
 use super::{
     super::{
@@ -36,7 +36,7 @@ fn recording(load: &str, arm: &str, extra_fields: &[&str]) -> Recording {
     recording.unwrap_or_else(|_| panic!("the simulation failed: {text}"))
 }
 
-fn decisions(arm: &str, extra_fields: &[&str]) -> Vec<ScalingDecision> {
+fn decisions(arm: &str, extra_fields: &[&str]) -> Vec<RecordedDecision> {
     recording(PULSE, arm, extra_fields).decisions
 }
 
@@ -157,4 +157,23 @@ fn a_restarted_autoscaler_remembers_the_daily_rush() {
         expected.is_some_and(|decision| decision.seconds < 49.0 * 3_600.0 && decision.to > 8),
         "{expected:?}"
     );
+}
+
+#[test]
+fn the_runs_of_a_sweep_share_a_budget_of_decisions() {
+    let stages = ["{duration: 4s, target: 500}, {duration: 4s, target: 100}"; 200].join(", ");
+    let leads: Vec<_> = (1..=500).map(|seconds| format!("{seconds}s")).collect();
+    let run = recording(
+        &format!("{{start: 100, stages: [{stages}]}}"),
+        &format!("hindsight: {{lead: [{}]}}", leads.join(", ")),
+        &["nodeStart: {median: 1s}", "repeats: 4"],
+    );
+    assert_eq!(run.decisions.len(), 1_000);
+    assert!(run.decision_count > 1_000);
+}
+
+#[test]
+fn control_characters_in_the_reason_of_a_policy_are_escaped() {
+    let decisions = decisions(&policy(r#"{"replicas": 3, "reason": "a\u001b[2J\u000ab"}"#), &[]);
+    assert_eq!(decisions[0].reason, r"the policy program returned 3: a\u{1b}[2J b");
 }

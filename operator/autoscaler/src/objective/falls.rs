@@ -11,7 +11,7 @@ use crate::{Observation, Policy, window::SlidingMax};
 /// Period over which a fall is measured, unless the stabilization window is shorter.
 const DETECTION_PERIOD: Duration = Duration::from_secs(60);
 /// A fall by this fraction of the load is sudden, however much the room's load fluctuates.
-const OUTAGE_FRACTION: f64 = 2.0 / 3.0;
+const OUTAGE_FRACTION: f64 = 0.75;
 
 /// Returns the period over which a fall is measured.
 ///

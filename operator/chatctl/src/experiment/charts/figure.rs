@@ -1,7 +1,4 @@
-//! Describes a chart as axes and layers, and draws it as SVG.
-//!
-//! `plotters` draws the axes and the text. Marks are written as SVG elements directly, because `plotters`
-//! draws each dash of a line as a separate element, which takes megabytes for a line that oscillates.
+//! Describes a chart as axes and layers, and draws it as SVG with `plotters`.
 
 use std::fmt::Write as _;
 
@@ -9,6 +6,7 @@ use anyhow::{Context, Result};
 use plotters::{
     chart::ChartBuilder,
     coord::Shift,
+    element::{DashedPathElement, PathElement, Polygon},
     prelude::{DrawingArea, IntoDrawingArea, SVGBackend},
     style::{
         Color, RGBColor, WHITE,
@@ -33,6 +31,9 @@ const TICK_LENGTH: f64 = 4.0;
 /// Minimum width reserved for the labels of the y axis, so that the plot areas of most charts line up.
 const MIN_Y_LABEL_WIDTH: f64 = 50.0;
 const TOOLTIP_RADIUS: f64 = 6.0;
+/// Maximum length of a dashed line. Each dash is an SVG element, so a longer line would make the chart very
+/// large. Such a line oscillates too densely for its dashes to be visible.
+const MAX_DASHED_LENGTH: f64 = 10.0 * WIDTH;
 
 /// A point in the coordinates of the axes.
 pub(super) type Point = (f64, f64);
@@ -91,18 +92,17 @@ impl Mark {
         Layer { label: None, mark: self }
     }
 
-    /// Returns the SVG elements of this mark.
-    fn to_svg(&self, locate: &dyn Fn(&Point) -> Position) -> String {
+    fn draw(&self, canvas: &Canvas<'_>, locate: &dyn Fn(&Point) -> Position) -> Result<()> {
         let path = |points: &[Point]| simplify(points.iter().map(locate));
-        let markers = |points: &[Point], marker: &Marker| -> String {
-            points.iter().map(|point| marker_element(locate(point), marker)).collect()
-        };
         match self {
-            Self::Area { outline, colour } => polygon_element(&path(outline), *colour),
-            Self::Line { points, stroke } => line_element(&path(points), stroke),
-            Self::Markers { points, marker } => markers(points, marker),
+            Self::Area { outline, colour } => Ok(canvas.draw(&Polygon::new(path(outline), colour.filled()))?),
+            Self::Line { points, stroke } => draw_line(canvas, path(points), stroke),
+            Self::Markers { points, marker } => {
+                points.iter().try_for_each(|point| draw_marker(canvas, locate(point), marker))
+            }
             Self::MarkedLine { points, stroke, marked, marker } => {
-                line_element(&path(points), stroke) + &markers(marked, marker)
+                draw_line(canvas, path(points), stroke)?;
+                marked.iter().try_for_each(|point| draw_marker(canvas, locate(point), marker))
             }
         }
     }
@@ -131,19 +131,20 @@ impl Figure {
         let height = self.height + legend.height + MARGIN;
         let (view_width, view_height) = (units(WIDTH), units(height));
         let mut document = String::new();
-        let marks = {
+        let tooltips = {
             let size = (view_width.unsigned_abs(), view_height.unsigned_abs());
             let canvas = SVGBackend::with_string(&mut document, size).into_drawing_area();
             canvas.fill(&WHITE)?;
-            let marks = self.draw_plot(&canvas)? + &self.draw_legend(&canvas, &legend)?;
+            let tooltips = self.draw_plot(&canvas)?;
+            self.draw_legend(&canvas, &legend)?;
             canvas.present()?;
-            marks
+            tooltips
         };
         // Replace the root element, whose size is in drawing units and which has no accessible name.
         let elements = document.split_once('>').and_then(|(_, rest)| rest.trim_end().strip_suffix("</svg>"));
         Ok(format!(
             "{SVG_PREFIX} width=\"{WIDTH}\" height=\"{height}\" viewBox=\"0 0 {view_width} {view_height}\" \
-             stroke-linejoin=\"round\" role=\"img\" aria-label=\"{}\">{}{marks}</svg>\n",
+             stroke-linejoin=\"round\" role=\"img\" aria-label=\"{}\">{}{tooltips}</svg>\n",
             escape_html(&self.description),
             elements.context("the plotting library did not produce an SVG document")?
         ))
@@ -153,7 +154,8 @@ impl Figure {
         self.layers.iter().filter_map(|layer| Some((layer.label.as_deref()?, &layer.mark)))
     }
 
-    /// Draws the axes. Returns the SVG elements of the layers and the tooltips.
+    /// Draws the axes and the layers. Returns SVG elements for the tooltips, which `plotters` does not
+    /// support.
     fn draw_plot(&self, canvas: &Canvas<'_>) -> Result<String> {
         let label_width =
             self.y_axis.ticks.iter().map(|tick| text_width(&tick.label)).fold(MIN_Y_LABEL_WIDTH, f64::max);
@@ -174,69 +176,61 @@ impl Figure {
             .bold_line_style(LIGHT_GREY.stroke_width(units(0.5).unsigned_abs()))
             .set_all_tick_mark_size(units(TICK_LENGTH))
             .draw()?;
-        let mut elements: String =
-            self.layers.iter().map(|layer| layer.mark.to_svg(&|point| chart.backend_coord(point))).collect();
+        for layer in &self.layers {
+            layer.mark.draw(canvas, &|point| chart.backend_coord(point))?;
+        }
+        let mut tooltips = String::new();
         for (point, text) in &self.tooltips {
             let (x, y) = chart.backend_coord(point);
             writeln!(
-                elements,
+                tooltips,
                 "<circle cx=\"{x}\" cy=\"{y}\" r=\"{}\" fill=\"none\" pointer-events=\"all\"><title>{}</title></circle>",
                 units(TOOLTIP_RADIUS),
                 escape_html(text)
             )?;
         }
-        Ok(elements)
+        Ok(tooltips)
     }
 
-    /// Draws the labels of the legend. Returns the SVG elements of its symbols.
-    fn draw_legend(&self, canvas: &Canvas<'_>, legend: &LegendLayout) -> Result<String> {
-        let mut symbols = String::new();
+    fn draw_legend(&self, canvas: &Canvas<'_>, legend: &LegendLayout) -> Result<()> {
         let style = text_style().pos(Pos::new(HPos::Left, VPos::Center));
         for ((_, mark), entry) in self.legend_entries().zip(&legend.entries) {
             let (left, middle) = (MARGIN + entry.x, self.height + entry.y + LINE_HEIGHT / 2.0);
             let locate = |(x, y): &Point| (units(left + x), units(middle + y));
-            symbols += &mark.legend_symbol().to_svg(&locate);
+            mark.legend_symbol().draw(canvas, &locate)?;
             for (index, line) in entry.lines.iter().enumerate() {
                 canvas.draw_text(line, &style, locate(&(LABEL_OFFSET, LINE_HEIGHT * index as f64)))?;
             }
         }
-        Ok(symbols)
+        Ok(())
     }
 }
 
-fn line_element(path: &[Position], stroke: &Stroke) -> String {
-    let dash =
-        stroke.dash.map(|dash| format!(" stroke-dasharray=\"{} {}\"", units(dash.length), units(dash.gap)));
-    format!(
-        "<polyline fill=\"none\" stroke=\"{}\" stroke-width=\"{}\"{} points=\"{}\"/>\n",
-        format_colour(stroke.colour),
-        units(stroke.width),
-        dash.unwrap_or_default(),
-        format_points(path)
-    )
+/// Draws a line with `stroke`. A line longer than [`MAX_DASHED_LENGTH`] is solid.
+fn draw_line(canvas: &Canvas<'_>, path: Vec<Position>, stroke: &Stroke) -> Result<()> {
+    let style = stroke.colour.stroke_width(units(stroke.width).unsigned_abs());
+    let length: f64 = path
+        .windows(2)
+        .map(|ends| f64::from(ends[1].0 - ends[0].0).hypot((ends[1].1 - ends[0].1).into()))
+        .sum();
+    match stroke.dash.filter(|_| length <= f64::from(units(MAX_DASHED_LENGTH))) {
+        None => canvas.draw(&PathElement::new(path, style))?,
+        Some(dash) => {
+            canvas.draw(&DashedPathElement::new(path, units(dash.length), units(dash.gap), style))?;
+        }
+    }
+    Ok(())
 }
 
-fn polygon_element(corners: &[Position], colour: RGBColor) -> String {
-    format!("<polygon fill=\"{}\" points=\"{}\"/>\n", format_colour(colour), format_points(corners))
-}
-
-fn marker_element((x, y): Position, marker: &Marker) -> String {
+fn draw_marker(canvas: &Canvas<'_>, (x, y): Position, marker: &Marker) -> Result<()> {
     let mut corners: Vec<Position> =
         marker.corners().into_iter().map(|(right, down)| (x + units(right), y + units(down))).collect();
     if marker.is_filled {
-        return polygon_element(&corners, marker.colour);
+        return Ok(canvas.draw(&Polygon::new(corners, marker.colour.filled()))?);
     }
     // Repeat the first edge, so that every corner is joined.
     corners.extend_from_within(..2);
-    line_element(&corners, &Stroke::solid(marker.colour, 1.5))
-}
-
-fn format_colour(RGBColor(red, green, blue): RGBColor) -> String {
-    format!("#{red:02X}{green:02X}{blue:02X}")
-}
-
-fn format_points(points: &[Position]) -> String {
-    points.iter().map(|(x, y)| format!("{x},{y}")).collect::<Vec<_>>().join(" ")
+    draw_line(canvas, corners, &Stroke::solid(marker.colour, 1.5))
 }
 
 /// Removes repeated points, and the inner points of horizontal segments. This keeps step functions small.

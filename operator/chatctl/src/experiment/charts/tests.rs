@@ -173,12 +173,12 @@ fn the_overlay_shows_the_first_arm_and_prefers_arms_that_meet_the_objective() {
 }
 
 #[test]
-fn a_dashed_line_is_one_element() {
+fn an_oscillating_line_is_not_split_into_thousands_of_dashes() {
     let stages = ["{duration: 4s, target: 900}, {duration: 4s, target: 100}"; 50].join(", ");
     let results =
         results(&format!("{{start: 100, stages: [{stages}]}}"), "[{name: a, hindsight: {lead: 1s}}]", &[]);
     let line_count = svg_of(&results, "01-a-nodes.svg").matches("<polyline").count();
-    assert!(line_count < 50, "{line_count}");
+    assert!(line_count < 1_000, "{line_count}");
 }
 
 #[test]

@@ -48,7 +48,7 @@ enum Command {
     Images(images::Options),
     /// Run the lints and tests.
     ///
-    /// By default, runs all lints, all in-process tests, and a selection of the tests that use real chat
+    /// By default, runs all lints, nearly all in-process tests, and a selection of the tests that use real chat
     /// nodes, stores, browsers and a cluster.
     Test(check::Options),
     /// Inject faults into a stateful room under load, and check that no message is lost, duplicated or

@@ -19,6 +19,11 @@ use crate::{
 /// The cargo-nextest filterset for tests that start real chat node or store processes.
 const REAL_PROCESS_FILTERSET: &str = "binary_id(chat-node::server) | binary(store) | binary_id(bench::bench)";
 
+/// The cargo-nextest filterset for the autoscaler's property tests, which simulate about a year of load.
+///
+/// They run with `--extended`, and with `--changed` after a change to the autoscaler or the simulated room.
+const AUTOSCALER_PROPERTIES_FILTERSET: &str = "binary_id(elasticity::autoscaler)";
+
 /// Name prefixes of the `chat-node::server` tests that a plain `cargo xtask test` runs.
 ///
 /// They cover every listener, failover of stateful and stateless rooms, backups, and compatibility with
@@ -80,7 +85,8 @@ impl TestSelection {
     fn filterset(&self) -> String {
         let standard =
             format!("binary_id(chat-node::server) & test(/^({})/)", STANDARD_SERVER_TEST_PREFIXES.join("|"));
-        let extended = format!("({REAL_PROCESS_FILTERSET}) - ({standard})");
+        let extended =
+            format!("({REAL_PROCESS_FILTERSET} | {AUTOSCALER_PROPERTIES_FILTERSET}) - ({standard})");
         match self {
             Self::Fast(packages) => {
                 let affected: Vec<_> = packages.iter().map(|package| format!("rdeps({package})")).collect();

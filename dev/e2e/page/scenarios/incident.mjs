@@ -130,6 +130,8 @@ async function readRecord(world, cyd) {
   await review(world, cyd, '7-next-day');
   await openConversation(cyd, INCIDENT);
   await cyd.page.until('the log spans two days', () => document.querySelectorAll('.divider:not(.marker)').length > 1);
+  // A log that opens close to its end snaps there at the next render, which would move the link during the tap.
+  await cyd.page.ask(() => document.getElementById('log').scrollBy({ top: 10_000, behavior: 'instant' }));
   await push(cyd, '.mention .text a');
   await reads(cyd, '[data-found] .text', CAUSE);
   await isInView(cyd, '[data-found]');

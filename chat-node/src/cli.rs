@@ -19,6 +19,7 @@ use crate::{
     backup::{BackupError, create, list, restore, restore_history},
     check::{self, CheckOptions, TlsOptions},
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
+    log_archive::archiver,
     logging,
     startup::{node, unsafe_recovery},
 };
@@ -37,6 +38,7 @@ Examples:
   chat-node check 127.0.0.1:6667              test a server: join, send, receive
   chat-node check chat.example.org:6697 --tls
   chat-node backup 127.0.0.1:9090 --to ./backups --keep 7
+  chat-node archive 127.0.0.1:9090 --to ./backups
   chat-node backups --from ./backups
   chat-node restore --from ./backups --data ./new-data
 
@@ -116,7 +118,10 @@ enum Command {
     Check(CheckArguments),
     /// Back up a running room to a directory or to S3, and delete expired backups.
     Backup(create::Arguments),
-    /// List the backups in a directory or in S3.
+    /// Continuously copy a running room's log to the location of its backups, so that the room can be restored
+    /// to any point in time.
+    Archive(archiver::Arguments),
+    /// List the backups in a directory or in S3, and the times that can be restored.
     Backups(list::Arguments),
     /// Restore a backup into the empty data directory or store of a new room, before its nodes start.
     Restore(RestoreArguments),
@@ -233,7 +238,8 @@ pub fn run() -> ExitCode {
                 Err(error) => fail(EXIT_FAILURE, &error),
             }
         }
-        Some(Command::Backup(arguments)) => print_result(create::run(arguments)),
+        Some(Command::Backup(arguments)) => print_result(create::run(&arguments)),
+        Some(Command::Archive(arguments)) => print_result(archiver::run(arguments)),
         Some(Command::Backups(arguments)) => print_result(list::run(&arguments)),
         Some(Command::Restore(RestoreArguments { restore, config, data, network, raft_node })) => {
             let overrides = Overrides { data, network, raft_node: raft_node.into(), ..Overrides::default() };

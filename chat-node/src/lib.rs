@@ -28,6 +28,7 @@ mod startup;
 pub mod fuzz_targets;
 mod hooks;
 mod listeners;
+mod log_archive;
 mod logging;
 mod memory;
 mod worker;

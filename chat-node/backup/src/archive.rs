@@ -24,7 +24,7 @@ use chat_state::{
 use flate2::bufread::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 
-use crate::gap::Gap;
+use crate::{gap::Gap, storage::StorageError};
 
 const FORMAT: u32 = 2;
 /// Backup format version for a room that does not store its history in segments yet. Writing this older
@@ -189,6 +189,11 @@ pub fn read(
     }
 }
 
+/// Returns whether `error` comes from the disk or the download, and not from decoding the file.
+fn is_storage_failure(error: &io::Error) -> bool {
+    error.raw_os_error().is_some() || error.get_ref().is_some_and(|cause| cause.is::<StorageError>())
+}
+
 fn read_tar(
     input: impl Read,
     mut on_shard: impl FnMut(Shard),
@@ -198,7 +203,7 @@ fn read_tar(
     let mut files = archive.entries()?;
     let mut manifest = match files.next() {
         Some(Ok(file)) if *file.path_bytes() == *MANIFEST.as_bytes() => read_manifest(file)?,
-        Some(Err(error)) if error.raw_os_error().is_some() => return Err(ReadError::Io(error)),
+        Some(Err(error)) if is_storage_failure(&error) => return Err(ReadError::Io(error)),
         _ => return Err(ReadError::NotABackup),
     };
     for number in 0..=manifest.shards {

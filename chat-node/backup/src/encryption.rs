@@ -20,7 +20,7 @@ const ARMOR_HEADER: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 const PRIVATE_KEY_HINT: &str = "--private-key-file; in a ChatRoom, the Secret of spec.restore.privateKeyFrom";
 
 /// A non-empty list of the age public keys that a backup is encrypted to.
-pub struct Recipients(Vec<Box<dyn Recipient>>);
+pub struct Recipients(Vec<Box<dyn Recipient + Send + Sync>>);
 
 impl Recipients {
     /// Parses the public keys given by `--recipient` and `--recipients-file`. Returns `None` if neither flag
@@ -43,15 +43,24 @@ impl Recipients {
         &self,
         file: Box<dyn PendingFile + 'a>,
     ) -> Result<Box<dyn PendingFile + 'a>, StorageError> {
-        let encryptor = Encryptor::with_recipients(self.0.iter().map(|recipient| &**recipient as _));
-        let encryptor =
-            encryptor.map_err(|error| StorageError::permanent(format!("cannot encrypt: {error}")))?;
-        Ok(Box::new(EncryptedFile(encryptor.wrap_output(file)?)))
+        Ok(Box::new(EncryptedFile(self.encryptor()?.wrap_output(file)?)))
+    }
+
+    /// Encrypts a small file in memory.
+    pub fn encrypt_bytes(&self, plain: &[u8]) -> io::Result<Vec<u8>> {
+        let mut writer = self.encryptor().map_err(io::Error::other)?.wrap_output(Vec::new())?;
+        writer.write_all(plain)?;
+        writer.finish()
+    }
+
+    fn encryptor(&self) -> Result<Encryptor, StorageError> {
+        Encryptor::with_recipients(self.0.iter().map(|recipient| &**recipient as _))
+            .map_err(|error| StorageError::permanent(format!("cannot encrypt: {error}")))
     }
 }
 
 #[allow(deprecated, reason = "`age-keygen` makes classic keys by default")]
-fn decode_recipient(key: &str) -> Option<Box<dyn Recipient>> {
+fn decode_recipient(key: &str) -> Option<Box<dyn Recipient + Send + Sync>> {
     match key.parse::<age::x25519::Recipient>() {
         Ok(classic) => Some(Box::new(classic)),
         Err(_) => Some(Box::new(key.parse::<age::pq::Recipient>().ok()?)),

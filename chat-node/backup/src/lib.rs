@@ -8,12 +8,16 @@
 //! - [`storage`] stores backups on a disk or in S3.
 //! - [`name`] defines the file names, which contain the time of the backup.
 //! - [`retention`] selects the expired backups by their names.
+//! - [`discovery`] finds the backup directories of all rooms in a bucket or on a volume.
 //! - [`listing`] lists a directory, which may contain the backups of several rooms.
+//! - [`log_archive`] stores and replays the log entries that follow the backups.
 
 pub mod archive;
+pub mod discovery;
 pub mod encryption;
 pub mod gap;
 pub mod listing;
+pub mod log_archive;
 pub mod name;
 pub mod retention;
 pub mod storage;

@@ -37,6 +37,11 @@ impl Listing {
         self.backups.iter().map(|(name, _)| name)
     }
 
+    /// Removes a deleted backup from the listing.
+    pub fn remove(&mut self, deleted: &BackupName) {
+        self.backups.retain(|(name, _)| name != deleted);
+    }
+
     /// Returns the name, time and size of each backup, oldest first.
     pub fn backups(&self) -> Vec<ListedBackup> {
         self.backups.iter().map(to_listed_backup).collect()

@@ -1,6 +1,6 @@
 //! The retention policy, which selects the backups to delete. This module does no I/O.
 
-use std::{num::NonZeroUsize, time::Duration};
+use std::{collections::BTreeSet, num::NonZeroUsize, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -28,7 +28,15 @@ impl Retention {
     /// Backups that name a different room or data set than `newest` never expire. This prevents an empty room
     /// that replaced a lost room from deleting the lost room's backups. The last complete backup never
     /// expires either, however many incomplete backups follow it.
-    pub fn expired(&self, mut names: Vec<BackupName>, newest: &BackupName) -> Vec<BackupName> {
+    ///
+    /// The archiver's `base_backups` do not count towards `keep`. Otherwise, a series of gaps in the log archive
+    /// would expire all scheduled backups.
+    pub fn expired(
+        &self,
+        mut names: Vec<BackupName>,
+        newest: &BackupName,
+        base_backups: &BTreeSet<BackupName>,
+    ) -> Vec<BackupName> {
         let (room, data) = newest.label_and_data_id();
         // Ignore backups from the future. They were named by a clock that was ahead, and would displace the
         // backups that really are the newest.
@@ -43,7 +51,9 @@ impl Retention {
         let last_complete =
             names.iter().rfind(|name| !name.is_incomplete && name.label_and_data_id().1 == data).cloned();
         let now = trusted_time(&names, newest);
-        names.truncate(names.len().saturating_sub(self.keep.get()));
+        let mut counted = (0..names.len()).filter(|at| !base_backups.contains(&names[*at]));
+        let oldest_kept = counted.nth_back(self.keep.get() - 1).unwrap_or(0);
+        names.truncate(oldest_kept);
         let is_old = |name: &BackupName, keep_for| {
             Duration::try_from(now.duration_since(name.taken_at)).is_ok_and(|age| age > keep_for)
         };
@@ -80,7 +90,7 @@ mod tests {
     fn expired(keep: usize, keep_for_days: Option<u64>, days: &[&str]) -> Vec<BackupName> {
         let keep_for = keep_for_days.map(|days| Duration::from_secs(days * 86_400));
         let retention = Retention { keep: keep.try_into().unwrap(), keep_for };
-        retention.expired(days.iter().copied().map(name).collect(), &name("20"))
+        retention.expired(days.iter().copied().map(name).collect(), &name("20"), &BTreeSet::new())
     }
 
     #[test]
@@ -105,9 +115,21 @@ mod tests {
         assert_eq!(expired(1, None, &["02", "19_incomplete", "20"]), ["02", "19_incomplete"].map(name));
     }
 
+    #[test]
+    fn base_backups_do_not_displace_scheduled_backups() {
+        let retention = Retention { keep: 2.try_into().unwrap(), keep_for: None };
+        let names = ["01", "02", "10", "17", "18", "19", "20"].map(name).to_vec();
+        let base_backups = ["01", "17", "18", "19"].map(name).into();
+        assert_eq!(retention.expired(names, &name("20"), &base_backups), ["01", "02"].map(name));
+    }
+
     fn expired_of_new_data(days: &[&str]) -> Vec<BackupName> {
         let retention = Retention { keep: NonZeroUsize::MIN, keep_for: None };
-        retention.expired(days.iter().copied().map(name).collect(), &name("20-room-id_0000000b"))
+        retention.expired(
+            days.iter().copied().map(name).collect(),
+            &name("20-room-id_0000000b"),
+            &BTreeSet::new(),
+        )
     }
 
     #[test]
@@ -133,7 +155,7 @@ mod tests {
         for (time, expired) in [("030000", 0), ("030100", 0), ("040000", 3)] {
             let newest = BackupName::parse(&format!("20301220T{time}Z.tar.gz")).unwrap();
             names.push(newest.clone());
-            assert_eq!(retention.expired(names.clone(), &newest).len(), expired, "{time}");
+            assert_eq!(retention.expired(names.clone(), &newest, &BTreeSet::new()).len(), expired, "{time}");
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::{listing::Listing, name::BackupName};
 mod disk;
 mod s3;
 mod s3_client;
+mod s3_download;
 mod s3_error;
 mod s3_http;
 
@@ -29,7 +30,7 @@ pub struct StorageError {
 }
 
 impl StorageError {
-    pub(crate) fn permanent(text: String) -> Self {
+    pub fn permanent(text: String) -> Self {
         Self { text, is_transient: false }
     }
 }
@@ -49,19 +50,47 @@ pub struct DirEntry {
 }
 
 /// A directory on a disk, or a prefix in an S3 bucket, that stores backup files.
-pub trait BackupStorage {
+///
+/// A file name may include subdirectories, separated by `/`.
+pub trait BackupStorage: Send + Sync {
     /// Returns the path or URL of `file`, or of the directory itself if `file` is empty.
     fn location(&self, file: &str) -> String;
 
     /// Lists all files and subdirectories. Returns an empty list if the directory does not exist.
-    fn entries(&self) -> Result<Vec<DirEntry>, StorageError>;
+    fn entries(&self) -> Result<Vec<DirEntry>, StorageError> {
+        self.entries_in("")
+    }
+
+    /// Like [`Self::entries`], but lists a subdirectory.
+    fn entries_in(&self, directory: &str) -> Result<Vec<DirEntry>, StorageError>;
 
     /// Opens `file` for reading. Returns `None` if it does not exist.
     fn open(&self, file: &str) -> Result<Option<Box<dyn Read + '_>>, StorageError>;
 
     fn create(&self, file: &str) -> Result<Box<dyn PendingFile + '_>, StorageError>;
 
+    /// Reads up to `max_bytes` of a small file. Returns `None` if it does not exist.
+    fn read(&self, file: &str, max_bytes: u64) -> Result<Option<Vec<u8>>, StorageError> {
+        let Some(input) = self.open(file)? else { return Ok(None) };
+        let mut bytes = Vec::new();
+        input.take(max_bytes).read_to_end(&mut bytes).map_err(|error| StorageError {
+            text: format!("cannot read {}: {error}", self.location(file)),
+            is_transient: true,
+        })?;
+        Ok(Some(bytes))
+    }
+
+    /// Atomically creates or replaces a small file.
+    fn put(&self, file: &str, bytes: &[u8]) -> Result<(), StorageError> {
+        let mut pending = self.create(file)?;
+        pending.write_all(bytes)?;
+        pending.finish().map(drop)
+    }
+
     fn delete(&self, file: &str) -> Result<(), StorageError>;
+
+    /// Deletes a subdirectory if it is empty. In S3, a prefix disappears with its last object.
+    fn delete_empty_directory(&self, _directory: &str) {}
 
     /// Returns whether a file deleted through this handle still exists as an old version, as in an S3 bucket
     /// with versioning.
@@ -118,7 +147,9 @@ pub fn list(location: &str) -> Result<Vec<ListedBackup>, StorageError> {
 }
 
 /// Opens the directory of `location`. Also returns the file name if `location` refers to a file.
-fn resolve_location(location: &str) -> Result<(Box<dyn BackupStorage>, Option<&str>), StorageError> {
+pub(crate) fn resolve_location(
+    location: &str,
+) -> Result<(Box<dyn BackupStorage>, Option<&str>), StorageError> {
     if location.is_empty() {
         return Err(StorageError::permanent(format!(
             "the location is empty: write a path or {S3_SCHEME}BUCKET/FOLDER"
@@ -151,8 +182,8 @@ fn incomplete_backup_error(
 
 /// The location of a backup that was selected for reading.
 pub struct BackupSource {
-    folder: Box<dyn BackupStorage>,
-    file: String,
+    pub(crate) folder: Box<dyn BackupStorage>,
+    pub(crate) file: String,
     /// The newest backup of each other room that uses the same directory. A room that was recreated with
     /// empty data counts as another room.
     ///
@@ -181,6 +212,13 @@ impl BackupSource {
         }
         if listing.other_files.is_empty() {
             return Ok(None);
+        }
+        if listing.other_files == [contract::log_archive::DIRECTORY] {
+            return Err(StorageError::permanent(format!(
+                "{} contains a log archive, but no backup from which to replay it. Put a backup of the room \
+                 back there, or use another location",
+                folder.location("")
+            )));
         }
         let named: Vec<_> = listing.other_files.into_iter().take(MAX_LISTED_FILES).collect();
         Err(StorageError::permanent(format!(

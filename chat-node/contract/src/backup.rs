@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::log_archive::{ArchiveGap, RestorableRange};
+
 /// Admin API path that streams a backup of the room as a tar archive (GET).
 ///
 /// It is served on the control port, and on the admin port only if `listeners.backupsOnAdmin` is set.
@@ -85,6 +87,13 @@ pub enum Report {
     },
     Restored {
         name: String,
+        /// The point in time to which the room was restored, in RFC 3339 format. `None` if the time is
+        /// unknown, for example because the backup was renamed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<String>,
+        /// The gap that prevented the restore from reaching the latest entries of the log archive, if any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gap: Option<ArchiveGap>,
         /// The latest backup of each other room or data set that shares the backup directory. Empty if the
         /// backup to restore was selected by name.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -101,6 +110,27 @@ pub enum Report {
 pub struct BackupList {
     /// The backups, oldest first.
     pub backups: Vec<ListedBackup>,
+    /// The directories that do contain backups. Reported only if `backups` is empty and
+    /// [`SEARCH_ROOT_VARIABLE`] is set.
+    #[serde(rename = "otherDirectories", default, skip_serializing_if = "Vec::is_empty")]
+    pub other_directories: Vec<BackupDirectory>,
+    /// The periods that the log archive covers, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restorable: Vec<RestorableRange>,
+}
+
+/// Environment variable for `chat-node backups` with the location that contains the `NAMESPACE/ROOM`
+/// directories. Older versions ignore the variable, whereas they would reject a flag.
+pub const SEARCH_ROOT_VARIABLE: &str = "CHAT_BACKUPS_SEARCH_ROOT";
+
+/// Summary of the backup directory `NAMESPACE/ROOM`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupDirectory {
+    pub namespace: String,
+    pub room: String,
+    pub backup_count: usize,
+    pub newest: ListedBackup,
 }
 
 /// Metadata of one stored backup file.

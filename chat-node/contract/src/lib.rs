@@ -12,7 +12,7 @@
 //! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `deletion.rs`,
 //!   `damage.rs` and `memory_limit.rs`.
 //! - Split history: `split_history.rs`. Voter placement is in `even_placement.rs`.
-//! - Backups: `backup.rs`. Encryption keys are in `age_keys.rs`.
+//! - Backups: `backup.rs` and `log_archive.rs`. Encryption keys are in `age_keys.rs`.
 
 pub mod age_keys;
 pub mod backup;
@@ -28,6 +28,7 @@ pub mod feature_level;
 pub mod history_size;
 pub mod hooks;
 mod listeners;
+pub mod log_archive;
 pub mod memory_limit;
 pub mod metrics;
 pub mod ports;

@@ -53,3 +53,5 @@ pub const CERTIFICATE_NOT_AFTER_SECONDS: &str = "chat_certificate_not_after_seco
 /// Counter of requests to incoming webhooks, labeled by `hook` (its name, or empty if the token is unknown) and
 /// `result`.
 pub const HOOK_REQUESTS: &str = "chat_hook_requests";
+/// Gauge of the log archive's lag in seconds. It is absent unless an archiver has reported to the node recently.
+pub const ARCHIVE_LAG_SECONDS: &str = "chat_archive_lag_seconds";

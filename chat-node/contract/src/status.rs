@@ -1,5 +1,7 @@
 //! The admin API of a chat node: paths and JSON bodies.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -7,6 +9,7 @@ use crate::{
     deletion::PendingDeletions,
     history_size::HistorySize,
     hooks::HookProblem,
+    log_archive::ArchiverStatus,
     split_history::{StoredHistory, format_shards},
 };
 
@@ -200,6 +203,14 @@ pub struct NodeStatus {
     /// [`MAX_LISTED_DAMAGED_CHUNKS`](crate::damage::MAX_LISTED_DAMAGED_CHUNKS) are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged_history: Vec<DamagedChunk>,
+    /// Whether this node has yet to verify all chunks since it started, so that `damaged_history` may be
+    /// incomplete. Of the nodes that share a store, only the leader verifies chunks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_history_unverified: bool,
+    /// Expiry time of the TLS certificate that each client listener uses, in Unix seconds. The keys are `ircs`
+    /// and `webs`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub certificate_expiry: BTreeMap<String, i64>,
     /// Data that will be deleted when its grace period expires, or `None` if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_deletions: Option<Box<PendingDeletions>>,
@@ -210,6 +221,9 @@ pub struct NodeStatus {
     /// The hooks that have no usable token on this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hook_problems: Vec<HookProblem>,
+    /// The status of the room's log archiver. `None` unless an archiver has reported to this node recently.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archiver: Option<Box<ArchiverStatus>>,
     pub shards: Vec<ShardStatus>,
     /// Number of clients that the draining node has yet to move to other nodes.
     pub draining_remaining: u32,

@@ -29,7 +29,7 @@ const TOP_TIER_PERCENT: u64 = 50;
 const MIN_TOP_TIER_GROWTH_PERCENT: u64 = 150;
 
 /// Fraction of deleted or expired messages at which a segment is rewritten: 2 means one half.
-const GARBAGE_THRESHOLD_DIVISOR: usize = 2;
+pub(crate) const GARBAGE_THRESHOLD_DIVISOR: usize = 2;
 /// Fraction of deleted or expired messages at which a segment is rewritten urgently: 8 means one eighth.
 ///
 /// Applies only after messages were deleted to free storage space.

@@ -13,7 +13,8 @@
 //! - Writing: `snapshots.rs` turns the state captured in `pending_snapshot.rs` into snapshots. It also runs the
 //!   compactions (`compaction.rs`) that `compaction_policy.rs` selects. `builder.rs` writes a segment, and
 //!   `staged.rs` buffers small chunks until their snapshot is saved. `legacy_snapshot.rs` writes the format used below
-//!   feature level 5. `export.rs` copies segments for a backup.
+//!   feature level 5. `export.rs` copies segments for a backup, and `replayed_history.rs` writes the messages
+//!   that a restore replays from the log archive.
 //! - Damage: `salvage.rs` rebuilds a damaged chunk from what is still readable. `damage.rs` tracks the chunks
 //!   that an administrator has given up, and `snapshots/abandoned_chunks.rs` replaces them.
 //! - Split history, where each node stores the older history of only some shards: `remote.rs` reads the
@@ -35,6 +36,7 @@ mod pending_snapshot;
 mod reader;
 mod recovery_point;
 mod remote;
+mod replayed_history;
 mod salvage;
 mod search;
 mod segment;
@@ -49,6 +51,7 @@ pub use damage::{ChunkId, DamagedChunk};
 pub use export::{export, export_with_gaps};
 pub use pending_snapshot::PendingSnapshot;
 pub use recovery_point::{RecoverError, RecoveryPoint, RestoredState};
+pub use replayed_history::ReplayedHistory;
 pub use salvage::Gap;
 pub use search::ConcurrentRunner;
 pub use segment::check_catalog_covers;

@@ -4,7 +4,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use chat_catalog::{
@@ -89,6 +92,7 @@ pub struct SegmentStore {
     pub(crate) remotes: BTreeMap<ShardId, RemoteSelector>,
     pub(crate) recent_bytes_per_shard: u64,
     pub(crate) confirmed_losses: ConfirmedLosses,
+    is_verified: AtomicBool,
     indexes: LruCache<(ShardId, ChunkRef), Vec<Block>>,
     pub(crate) word_indexes: LruCache<(ShardId, ChunkRef), IndexHeader>,
     blocks: LruCache<(ShardId, ChunkRef, u64), Vec<Row>>,
@@ -123,6 +127,7 @@ impl SegmentStore {
             remotes: (1..=shards).map(|shard| (ShardId(shard), RemoteSelector::default())).collect(),
             recent_bytes_per_shard: limits.recent_bytes / u64::from(shards),
             confirmed_losses: ConfirmedLosses::default(),
+            is_verified: AtomicBool::new(false),
             indexes: LruCache::new(limits.cache_bytes / 4),
             word_indexes: LruCache::new(limits.cache_bytes / 8),
             blocks: LruCache::new(limits.cache_bytes / 8 * 5),
@@ -244,6 +249,16 @@ impl SegmentStore {
             );
         }
         Ok(false)
+    }
+
+    /// Returns whether all chunks have been verified at least once. Damage marks are not persistent, so they
+    /// may be incomplete until then.
+    pub fn is_verified(&self) -> bool {
+        self.is_verified.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn mark_verified(&self) {
+        self.is_verified.store(true, Ordering::Release);
     }
 
     /// Returns the shard's chunks that are marked as damaged.

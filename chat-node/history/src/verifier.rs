@@ -37,6 +37,7 @@ impl Verifier {
         let next = all.find(|next| Some(*next) > self.last_checked);
         let Some((shard, file)) = next else {
             self.last_checked = None;
+            store.mark_verified();
             return None;
         };
         let Err(cause) = verify_stored_chunk(store, shard, file) else {

@@ -400,7 +400,9 @@ fn the_verifier_skips_no_chunk_during_a_store_outage() {
     let store = SegmentStore::new(Arc::new(flaky), 1, limits);
     let files = store.reload(SHARD).expect("the first read is answered").files();
     let mut verifier = Verifier::default();
+    assert!(!store.is_verified());
     while verifier.step(&store).is_some() {}
+    assert!(store.is_verified());
     assert!(files.len() > 1);
     assert_eq!(Vec::from_iter(store.damaged_chunks(SHARD)), files);
 }

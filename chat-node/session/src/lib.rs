@@ -66,5 +66,6 @@ pub use worker::{
     hooks::{HookPost, HookResult},
     job_owner::JobOwner,
     passwords::{HashedPassword, PasswordJob, derive_password_keys, derive_salt},
+    reorder_buffer::ReorderBuffer,
     token_job::{ProviderUser, TokenJob, VerifiedToken},
 };

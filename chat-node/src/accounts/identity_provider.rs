@@ -112,11 +112,13 @@ impl IdentityProvider {
     ///
     /// `tokens` is the ID token, optionally followed by an access token.
     fn authenticate(&self, tokens: &str) -> Result<ProviderUser, String> {
-        let (token, access_token) = user_info::split_tokens(tokens);
-        let key_id = token::key_id(token)?;
+        let tokens = user_info::Tokens::parse(tokens);
+        let key_id = token::key_id(tokens.id_token)?;
         let provider = self.metadata(key_id.as_deref()).ok_or(PROVIDER_UNAVAILABLE_MESSAGE)?;
-        let mut claims = token::verify(token, &provider.keys, &self.config)?;
-        if let Some(access_token) = access_token {
+        let mut claims = token::verify(tokens.id_token, &provider.keys, &self.config)?;
+        // An unreadable secret must not prevent the sign-ins that do not need it. The code exchange logs the error.
+        let client_secret = self.read_client_secret().unwrap_or_default();
+        if let Some(access_token) = tokens.bound_access_token(&claims, client_secret.as_deref())? {
             user_info::fetch_and_merge(&mut claims, &provider, access_token)?;
         }
         Ok(self.policy().map_to_user(&claims))

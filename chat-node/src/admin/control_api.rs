@@ -22,8 +22,8 @@ use crate::{
     listeners::http::{self, Body},
 };
 
-/// Maximum size of a request body.
-const MAX_BODY_BYTES: usize = 4096;
+/// Maximum size of a request body. The largest is the archiver's heartbeat, which lists every shard.
+const MAX_BODY_BYTES: usize = 64 << 10;
 
 pub(crate) fn is_control_path(path: &str) -> bool {
     path == BOOTSTRAP_PATH
@@ -126,7 +126,7 @@ async fn parse_unsafe_recovery_request(request: Request<Incoming>) -> Result<(Me
     Ok((parse_member(&recovery.member)?, ClusterId(abandoned_cluster)))
 }
 
-async fn read_json_body<T: DeserializeOwned>(
+pub(crate) async fn read_json_body<T: DeserializeOwned>(
     request: Request<Incoming>,
     expected_format: &str,
 ) -> Result<T, String> {

@@ -4,11 +4,11 @@ use std::{fmt, sync::Arc, sync::atomic::Ordering};
 
 use chat_log::log::LogStatus;
 use contract::metrics::{
-    ACKNOWLEDGE_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED,
-    DELIVERIES, EARLY_DISCONNECTS, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
-    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES,
-    LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ,
-    RESUMES_AFTER_LOSS, SHARD_POSITION,
+    ACKNOWLEDGE_SECONDS, ARCHIVE_LAG_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS,
+    CONNECTIONS_CLOSED, DELIVERIES, EARLY_DISCONNECTS, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS,
+    HISTORY_FULL_SHARDS, HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS,
+    LATE_DELIVERIES, LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY,
+    RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
     collector::Collector,
@@ -243,6 +243,13 @@ impl NodeCollector {
     /// Encodes each shard's latest event position, the size of the write-ahead log, and the read-only flag.
     fn encode_log(&self, encoder: &mut DescriptorEncoder<'_>, log: &LogStatus) -> fmt::Result {
         let shared_state = &self.0;
+        if let Some(archiver) = shared_state.archive_feed.archiver_status() {
+            encode_single(
+                encoder,
+                (ARCHIVE_LAG_SECONDS, "Time since the log archive was last complete", MetricType::Gauge),
+                &ConstGauge::new(i64::try_from(archiver.lag_seconds).unwrap_or(i64::MAX)),
+            )?;
+        }
         encode_family(
             encoder,
             (SHARD_POSITION, "Position of the latest event of a shard", MetricType::Gauge),

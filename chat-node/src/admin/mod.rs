@@ -47,6 +47,7 @@ use crate::{
         listen::AcceptBackoff,
         rejection_sender::RejectionSender,
     },
+    log_archive,
 };
 
 /// Maximum number of concurrent connections per port. It is enough for probes, a few scrapers and the
@@ -181,6 +182,9 @@ async fn handle_request(
     if path.starts_with(HISTORY_PATH_PREFIX) {
         return backup::history_route::handle_request(request, routes, shared_state).await;
     }
+    if log_archive::routes::is_archive_path(path) {
+        return log_archive::routes::handle_request(request, routes, shared_state).await;
+    }
     if let Some(wrong_port) = wrong_port_response(routes, path) {
         return wrong_port;
     }
@@ -232,7 +236,7 @@ fn probe_response(failure: Option<String>) -> Response<Body> {
     }
 }
 
-fn response_with_content_type(content_type: &'static str, body: Body) -> Response<Body> {
+pub(crate) fn response_with_content_type(content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response

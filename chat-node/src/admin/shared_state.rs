@@ -25,6 +25,7 @@ use crate::{
     certificates::Certificates,
     hooks::Hooks,
     listeners::admission::Admission,
+    log_archive::feed::ArchiveFeed,
     logging,
     startup::{file_descriptors, settings},
     worker::{
@@ -55,6 +56,7 @@ pub(crate) struct SharedState {
     pub(crate) hooks: Hooks,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) segments: Arc<chat_history::SegmentStore>,
+    pub(crate) archive_feed: Arc<ArchiveFeed>,
     /// Handle for controlling this node's Raft membership, or `None` if the log does not use Raft.
     pub(crate) cluster: Option<Control>,
     pub(crate) flushes: Arc<FlushHistogram>,
@@ -190,9 +192,12 @@ impl SharedState {
             durability_caveat: self.log.durability_caveat(),
             history: Some(state_summary.history).filter(|history| history.max_bytes > 0),
             damaged_history: damaged_history::list(&self.segments),
+            is_history_unverified: !self.segments.is_verified(),
+            certificate_expiry: self.certificates.client_listener_expiry(),
             pending_deletions: state_summary.warnings.pending_deletions.clone().map(Box::new),
             managed_accounts: state_summary.warnings.managed_accounts.clone().map(Box::new),
             hook_problems: self.hooks.problems(),
+            archiver: self.archive_feed.archiver_status().map(Box::new),
             shards: state_summary
                 .shards
                 .iter()

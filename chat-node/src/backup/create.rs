@@ -9,9 +9,10 @@ use std::{
 };
 
 use chat_backup::{
-    archive::{self, ReadError},
+    archive::{self, ReadError, Shard},
     encryption::Recipients,
     gap,
+    log_archive::{Cut, Inventory},
     name::{BackupName, Label},
     retention::Retention,
     storage::{self, BackupStorage, StorageError},
@@ -36,32 +37,26 @@ const MAX_DOWNLOAD_ROUNDS: usize = 2;
 const VERSIONED_BUCKET_WARNING: &str = "the bucket has versioning, so deleting a backup only hides it. Add a lifecycle rule that \
                               expires noncurrent versions, unless the bucket has one";
 
+// The arguments that the `backup` and `archive` commands have in common.
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct SharedArguments {
     /// Address of a node's admin port. With --certificates, use the node's control port instead. All IP
-    /// addresses that the host resolves to are tried.
+    /// addresses that the host resolves to are tried. Separate the addresses of several nodes with commas.
     #[arg(value_name = "HOST:PORT")]
-    node: String,
-    /// Where to store the backup: a path, or s3://BUCKET/FOLDER. S3 is configured by the environment
+    pub(crate) node: String,
+    /// Location of the backups and the log archive: a path, or s3://BUCKET/FOLDER. S3 is configured by the
     /// variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
     #[arg(long, value_name = "FOLDER")]
-    to: String,
-    /// Number of backups to keep; older ones are deleted [default: delete none].
-    #[arg(long, value_name = "N")]
-    keep: Option<NonZeroUsize>,
-    /// Delete backups older than this duration, such as 30d. If --keep is also set, a backup is deleted only
-    /// if both flags allow it.
-    #[arg(long, value_name = "DURATION")]
-    keep_for: Option<Span>,
-    /// Label to include in the backup's name. --keep and --keep-for delete only backups that have the same
-    /// label and the same data ID (which identifies the room's data set).
+    pub(crate) to: String,
+    /// Label to include in the backup's name. Retention deletes only backups that have the same label and the
+    /// same data ID (which identifies the room's data set). Use the same label for `backup` and `archive`.
     #[arg(long)]
-    label: Option<Label>,
-    /// Encrypt the backup to this age public key (age1…). May be repeated; any one of the private keys can
-    /// decrypt the backup.
+    pub(crate) label: Option<Label>,
+    /// Encrypt all chat data to this age public key (age1…). May be repeated; any one of the private keys can
+    /// decrypt the data.
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     recipient: Vec<String>,
-    /// Encrypt the backup to the age public keys in this file, one per line. May be repeated.
+    /// Encrypt all chat data to the age public keys in this file, one per line. May be repeated.
     #[arg(long, value_name = "FILE")]
     recipients_file: Vec<PathBuf>,
     /// Directory with the client certificate (tls.crt, tls.key) and the nodes' CA certificate (ca.crt).
@@ -70,6 +65,29 @@ pub(crate) struct Arguments {
     /// Name to expect in the nodes' certificate, if different from HOST.
     #[arg(long, requires = "certificates")]
     name: Option<String>,
+}
+
+impl SharedArguments {
+    pub(crate) fn recipients(&self) -> Result<Option<Recipients>, BackupError> {
+        Recipients::read(&self.recipient, &self.recipients_file).map_err(BackupError)
+    }
+
+    pub(crate) fn node_client(&self) -> Result<NodeClient, BackupError> {
+        NodeClient::new(&self.node, self.certificates.as_deref(), self.name.as_deref())
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    shared: SharedArguments,
+    /// Number of backups to keep; older ones are deleted [default: delete none].
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    /// Delete backups older than this duration, such as 30d. If --keep is also set, a backup is deleted only
+    /// if both flags allow it.
+    #[arg(long, value_name = "DURATION")]
+    keep_for: Option<Span>,
     /// How long to retry while no node is ready, or S3 is unavailable.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     wait: Span,
@@ -79,23 +97,11 @@ pub(crate) struct Arguments {
 }
 
 /// Creates a backup, deletes expired backups, and returns the message to print.
-pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
-    let Arguments {
-        node,
-        to,
-        keep,
-        keep_for,
-        label,
-        recipient,
-        recipients_file,
-        certificates,
-        name,
-        wait,
-        report,
-    } = arguments;
-    let recipients = Recipients::read(&recipient, &recipients_file).map_err(BackupError)?;
-    let nodes = NodeClient::new(&node, certificates.as_deref(), name.as_deref())?;
-    let folder = storage::open(&to)?;
+pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
+    let Arguments { shared, keep, keep_for, wait, report } = arguments;
+    let recipients = shared.recipients()?;
+    let nodes = shared.node_client()?;
+    let folder = storage::open(&shared.to)?;
     let retention = (keep.is_some() || keep_for.is_some()).then(|| Retention {
         keep: keep.unwrap_or(NonZeroUsize::MIN),
         keep_for: keep_for.map(Span::as_duration),
@@ -104,32 +110,11 @@ pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
         retention.map_or(Ok(()), |retention| delete_expired(&*folder, retention, newest))
     };
 
-    let store = |response: Response, is_incomplete| {
-        let name = BackupName {
-            is_encrypted: recipients.is_some(),
-            is_incomplete,
-            ..BackupName::new(Timestamp::now(), label.clone())
-        }
-        .with_data_id(node_client::data_id(&response));
+    let StoredBackup { name, bytes, gaps, .. } = retry(wait.as_duration(), || {
         // Also delete before storing, so that a lower retention frees space on a full volume. Errors are
         // reported by the second call below.
-        let _ = delete_expired(&name);
-        verify_and_store(response, &*folder, name, recipients.as_ref())
-    };
-    let StoredBackup { name, bytes, gaps } = retry(wait.as_duration(), || {
-        // The name of an upload cannot be changed, so a backup starts over if it turns out to be incomplete.
-        for _ in 0..MAX_DOWNLOAD_ROUNDS {
-            let (node, response) = nodes.request_backup()?;
-            if let Some(stored) = store(response, false)? {
-                return Ok(stored);
-            }
-            if let Some(stored) = store(nodes.request_incomplete_backup(node)?, true)? {
-                return Ok(stored);
-            }
-        }
-        let reason = "the node can read a part of its history only intermittently. Nothing was stored. Check \
-                      the node's log, and its disk or store";
-        Err(AttemptError { reason: reason.to_owned(), is_transient: true })
+        let before_storing = |name: &BackupName| drop(delete_expired(name));
+        take_backup(&nodes, &*folder, shared.label.as_ref(), recipients.as_ref(), before_storing)
     })?;
     let not_deleted = delete_expired(&name).err().map(|error| error.to_string());
     let not_deleted =
@@ -157,6 +142,39 @@ pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
     Ok(text)
 }
 
+/// Makes one attempt to download and store a backup. Calls `before_storing` once the backup's name is known.
+pub(crate) fn take_backup(
+    nodes: &NodeClient,
+    folder: &dyn BackupStorage,
+    label: Option<&Label>,
+    recipients: Option<&Recipients>,
+    before_storing: impl Fn(&BackupName),
+) -> Result<StoredBackup, AttemptError> {
+    let store = |response: Response, is_incomplete| {
+        let name = BackupName {
+            is_encrypted: recipients.is_some(),
+            is_incomplete,
+            ..BackupName::new(Timestamp::now(), label.cloned())
+        }
+        .with_data_id(node_client::data_id(&response));
+        before_storing(&name);
+        verify_and_store(response, folder, name, recipients)
+    };
+    // The name of an upload cannot be changed, so a backup starts over if it turns out to be incomplete.
+    for _ in 0..MAX_DOWNLOAD_ROUNDS {
+        let (node, response) = nodes.request_backup()?;
+        if let Some(stored) = store(response, false)? {
+            return Ok(stored);
+        }
+        if let Some(stored) = store(nodes.request_incomplete_backup(node)?, true)? {
+            return Ok(stored);
+        }
+    }
+    let reason = "the node can read a part of its history only intermittently. Nothing was stored. Check the \
+                  node's log, and its disk or store";
+    Err(AttemptError { reason: reason.to_owned(), is_transient: true })
+}
+
 /// Runs `attempt`, retrying transient errors with exponential backoff for up to `wait` after the first
 /// failure.
 pub(super) fn retry<T>(
@@ -178,8 +196,12 @@ pub(super) fn retry<T>(
     }
 }
 
-struct StoredBackup {
-    name: BackupName,
+pub(crate) struct StoredBackup {
+    pub(crate) name: BackupName,
+    /// The point in the room's log at which the backup was taken.
+    pub(crate) cut: Cut,
+    /// The time of the newest log entry that the backup includes, in Unix milliseconds.
+    pub(crate) newest_entry_ms: u64,
     bytes: u64,
     /// Describes the damaged history that the backup lacks, if any.
     gaps: Option<String>,
@@ -202,7 +224,17 @@ fn verify_and_store(
     // Use fast compression, because most of a large backup is already compressed.
     let mut tee =
         TeeReader { input: response, out: GzEncoder::new(file, Compression::fast()), write_error: None };
-    let read = archive::read(&mut tee, drop, |_, _| Ok(()));
+    let mut cut = Cut::default();
+    let mut newest_entry_ms = 0;
+    let on_shard = |shard| {
+        let (progress, time_ms) = match shard {
+            Shard::Directory(state) => (state.as_ref().into(), state.time_ms()),
+            Shard::Channels(state, _) => (state.as_ref().into(), state.time_ms()),
+        };
+        cut.0.push(progress);
+        newest_entry_ms = time_ms.max(newest_entry_ms);
+    };
+    let read = archive::read(&mut tee, on_shard, |_, _| Ok(()));
     if let Some(error) = tee.write_error {
         return Err(StorageError::from(error).into());
     }
@@ -221,15 +253,22 @@ fn verify_and_store(
         return Ok(None);
     }
     let bytes = tee.out.finish().map_err(StorageError::from)?.finish()?;
-    Ok(Some(StoredBackup { name, bytes, gaps }))
+    Ok(Some(StoredBackup { name, cut, newest_entry_ms, bytes, gaps }))
 }
 
+/// Deletes the expired backups, and then the parts of the log archive that only those backups needed.
 fn delete_expired(
     folder: &dyn BackupStorage,
     retention: Retention,
     newest: &BackupName,
 ) -> Result<(), StorageError> {
-    retention.expired(folder.backups()?, newest).iter().try_for_each(|name| folder.delete(&name.to_string()))
+    let mut inventory = Inventory::load(folder)?;
+    let backups = inventory.listing.names().cloned().collect();
+    for name in retention.expired(backups, newest, &inventory.base_backups()) {
+        folder.delete(&name.to_string())?;
+        inventory.listing.remove(&name);
+    }
+    inventory.delete_unneeded_log(folder, newest.label.as_ref())
 }
 
 /// A reader that copies everything it reads from `input` to `out`.

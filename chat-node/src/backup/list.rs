@@ -1,8 +1,12 @@
-//! The `chat-node backups` command, which lists the backups in a directory or in S3.
+//! The `chat-node backups` command, which lists the backups in a directory or in S3, and the times to which
+//! the log archive can restore the room.
 
-use chat_backup::storage;
+use chat_backup::{discovery::find_backup_directories, log_archive::restorable_ranges, storage};
 use clap::{Args, ValueEnum};
-use contract::backup::{BackupList, ListedBackup, format_size};
+use contract::{
+    backup::{BackupList, ListedBackup, SEARCH_ROOT_VARIABLE, format_size},
+    log_archive::format_ranges,
+};
 
 use super::BackupError;
 
@@ -15,6 +19,9 @@ pub(crate) struct Arguments {
     /// Output format. Backups are listed oldest first.
     #[arg(long, short, value_enum, ignore_case = true, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
+    /// Location to search for other backup directories if --from has no backups. Used by the kubectl plugin.
+    #[arg(long, hide = true, env = SEARCH_ROOT_VARIABLE)]
+    search_root: Option<String>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -28,10 +35,19 @@ enum OutputFormat {
 /// Lists the backups and returns the output to print.
 pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     let backups = storage::list(&arguments.from)?;
+    let restorable = restorable_ranges(&arguments.from)?;
     Ok(match arguments.output {
-        OutputFormat::Json => serde_json::to_string(&BackupList { backups }).expect("a list is plain data"),
+        OutputFormat::Json => {
+            let room = arguments.from.rsplit('/').next().unwrap_or_default();
+            let other_directories = match &arguments.search_root {
+                Some(root) if backups.is_empty() => find_backup_directories(root, room),
+                _ => Vec::new(),
+            };
+            serde_json::to_string(&BackupList { backups, restorable, other_directories })
+                .expect("a list is plain data")
+        }
         OutputFormat::Text if backups.is_empty() => format!("there is no backup in {}", arguments.from),
-        OutputFormat::Text => format_table(&backups),
+        OutputFormat::Text => format_table(&backups) + &format_ranges(&restorable),
     })
 }
 

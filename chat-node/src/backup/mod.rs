@@ -3,11 +3,12 @@
 //! - A running node serves its state over HTTP ([`route`]).
 //! - The `backup` command downloads the state ([`node_client`]) and stores it ([`create`]).
 //! - The `backups` command lists the stored backups ([`list`]).
-//! - The `restore` command writes a backup into an empty log before any node starts ([`restore`]).
+//! - The `restore` command writes a backup into an empty log before any node starts ([`restore`]). It first
+//!   applies the entries from the log archive, if there is one ([`replay`]).
 //! - Message history that is too large for that log is restored once the nodes are running.
 //!   [`restore_history`] uploads it to their [`history_route`].
 
-use std::{fs, path::Path};
+use std::{fmt::Display, fs, path::Path};
 
 use chat_backup::storage::StorageError;
 use contract::backup::{ListedBackup, Report};
@@ -15,7 +16,8 @@ use contract::backup::{ListedBackup, Report};
 pub(crate) mod create;
 pub(crate) mod history_route;
 pub(crate) mod list;
-mod node_client;
+pub(crate) mod node_client;
+mod replay;
 pub(crate) mod restore;
 pub(crate) mod restore_history;
 pub(crate) mod route;
@@ -25,6 +27,12 @@ pub(crate) mod route;
 #[error("{0}")]
 pub(crate) struct BackupError(String);
 
+impl BackupError {
+    pub(crate) fn new(cause: impl Display) -> Self {
+        Self(cause.to_string())
+    }
+}
+
 impl From<StorageError> for BackupError {
     fn from(error: StorageError) -> Self {
         Self(error.to_string())
@@ -32,8 +40,8 @@ impl From<StorageError> for BackupError {
 }
 
 /// An error from one attempt to create a backup or to upload its history.
-struct AttemptError {
-    reason: String,
+pub(crate) struct AttemptError {
+    pub(crate) reason: String,
     /// Whether a retry may succeed, for example because nodes are still starting or electing a leader, or S3
     /// is restarting.
     is_transient: bool,

@@ -12,7 +12,7 @@ use chat_trust::Trust;
 use contract::backup::{BACKUP_PATH, DATA_ID_HEADER, INCOMPLETE_QUERY};
 use reqwest::{
     StatusCode,
-    blocking::{Client, RequestBuilder, Response},
+    blocking::{Client, ClientBuilder, RequestBuilder, Response},
 };
 use rustls::{
     ClientConfig,
@@ -27,7 +27,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_ERROR_BODY_BYTES: u64 = 500;
 
 /// An HTTP client that sends backup and history requests to a room's nodes.
-pub(super) struct NodeClient {
+pub(crate) struct NodeClient {
     /// Comma-separated `HOST:PORT` addresses of the nodes. Each host may resolve to several IP addresses.
     addresses: String,
     /// The TLS configuration and expected server name for the control port, or `None` for plain HTTP.
@@ -96,6 +96,19 @@ impl NodeClient {
         })
     }
 
+    /// Returns the builder of an HTTP client for the node at `address`, and the node's base URL.
+    pub(crate) fn client_builder(&self, address: SocketAddr) -> (reqwest::ClientBuilder, String) {
+        let builder = reqwest::Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT);
+        match &self.tls {
+            Some((config, name)) => (
+                builder.tls_backend_preconfigured(config.clone()).resolve(name, address),
+                format!("https://{name}:{}", address.port()),
+            ),
+            // Stop reqwest from loading system CA certificates, since the container image has none.
+            None => (builder.tls_certs_only([]), format!("http://{address}")),
+        }
+    }
+
     /// Sends a request to the node at `address`. An unsuccessful HTTP status is returned as an error.
     ///
     /// `request` builds the request from the client and the node's base URL.
@@ -104,22 +117,11 @@ impl NodeClient {
         address: SocketAddr,
         request: impl FnOnce(&Client, &str) -> RequestBuilder,
     ) -> Result<Response, AttemptError> {
-        let client = Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT).timeout(READ_TIMEOUT);
-        let (client, url) = match &self.tls {
-            Some((config, name)) => (
-                client.tls_backend_preconfigured(config.clone()).resolve(name, address),
-                format!("https://{name}:{}", address.port()),
-            ),
-            // Stop reqwest from loading system CA certificates, since the container image has none.
-            None => (client.tls_certs_only([]), format!("http://{address}")),
-        };
-        let response = client.build().and_then(|client| request(&client, &url).send()).map_err(|error| {
-            let causes = std::iter::successors(Some(&error as &dyn Error), |cause| (*cause).source());
-            AttemptError {
-                reason: causes.last().map(ToString::to_string).unwrap_or_default(),
-                is_transient: true,
-            }
-        })?;
+        let (builder, url) = self.client_builder(address);
+        let client = ClientBuilder::from(builder).timeout(READ_TIMEOUT).build();
+        let response = client
+            .and_then(|client| request(&client, &url).send())
+            .map_err(|error| AttemptError { reason: root_cause(&error), is_transient: true })?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -136,6 +138,12 @@ impl NodeClient {
         };
         Err(AttemptError { reason, is_transient: status == StatusCode::SERVICE_UNAVAILABLE })
     }
+}
+
+/// Returns the message of the innermost cause of a failed request, such as "Connection refused".
+pub(crate) fn root_cause(error: &reqwest::Error) -> String {
+    let causes = std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
+    causes.last().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Returns the ID of the room's data set from the response headers, or `None` if the header is missing.

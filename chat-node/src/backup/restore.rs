@@ -1,11 +1,18 @@
 //! The `chat-node restore` command, which writes a backup into the empty log that a node is configured to
 //! use.
 
-use std::{io, path::PathBuf, sync::Arc, thread, time::Duration};
+use std::{
+    io::{self, Read},
+    path::PathBuf,
+    sync::Arc,
+    thread,
+    time::Duration,
+};
 
 use chat_backup::{
-    archive::{self, Manifest, Shard},
+    archive::{self, Manifest, ReadError, Shard},
     encryption, gap,
+    log_archive::{RestorePlan, RestoredPoint, format_time},
     storage::BackupSource,
 };
 use chat_history::{Cutoff, PendingSnapshot};
@@ -31,9 +38,14 @@ use contract::{
     config::{LogConfig, NodeConfig},
     duration::Span,
 };
+use jiff::{Timestamp, civil::DateTime};
 use tokio::{runtime, sync::mpsc, time::Instant};
 
-use super::{BackupError, format_gaps, format_other_backup, write_report};
+use super::{
+    BackupError, format_gaps, format_other_backup,
+    replay::{ReplayedChunks, replay_archive},
+    write_report,
+};
 use crate::startup::open_log;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,13 +53,19 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The backup to restore: a path, or s3://BUCKET/… as for `chat-node backup`. If this is a directory, its
-    /// latest backup is restored, unless that backup is incomplete.
+    /// latest backup is restored with all log entries that were archived after it. An incomplete backup is
+    /// restored only by its name.
     #[arg(long, value_name = "BACKUP")]
     from: String,
+    /// Restore the room as it was at this time, such as 2026-12-25T14:04:59+01:00. The log archive must cover
+    /// the time; `chat-node backups` lists the covered times.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    time: Option<Timestamp>,
     /// Restore only if the room is empty. If it already has data, succeed without changing anything.
     #[arg(long)]
     if_empty: bool,
     /// If the backup directory is empty or missing, succeed without restoring, so that the room starts empty.
+    /// Has no effect with --time.
     #[arg(long)]
     optional: bool,
     /// Restore everything except the message history, which you can upload later with
@@ -64,6 +82,17 @@ pub(crate) struct Arguments {
     /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
+}
+
+fn parse_time(text: &str) -> Result<Timestamp, String> {
+    let text = text.trim();
+    text.parse().map_err(|_| {
+        let problem = match text.parse::<DateTime>() {
+            Ok(_) => "a time without a UTC offset is ambiguous",
+            Err(_) => "expected a time in RFC 3339 format",
+        };
+        format!("{problem}: write it like 2026-12-25T13:04:59Z or 2026-12-25T14:04:59+01:00")
+    })
 }
 
 /// Restores the backup and returns the message to print.
@@ -89,12 +118,17 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
     let log = open_log::log_summary(config);
     let (report, text) = match restored {
         Outcome::Restored(backup) => {
-            let VerifiedBackup { source, manifest, .. } = *backup;
+            let VerifiedBackup { source, manifest, reached, replayed, .. } = *backup;
+            let time = reached.time.map(format_time);
             let mut text = format!(
                 "restored {}, a backup of the room {:?}, into {log}",
                 source.location(),
                 manifest.room
             );
+            if let (Some(time), Some(_)) = (&time, replayed) {
+                text += &format!("\nthe room contains everything up to {time}");
+            }
+            text.extend(reached.gap.iter().map(|gap| format!("\nlater changes were not restored: {gap}")));
             if arguments.without_history {
                 let from = source.location();
                 text += &format!(
@@ -103,7 +137,8 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
             }
             text.extend(gap::describe(&manifest.gaps).as_deref().map(format_gaps));
             text.extend(source.alternatives.iter().map(format_other_backup));
-            (Report::Restored { name: source.file().to_owned(), others: source.alternatives }, text)
+            let name = source.file().to_owned();
+            (Report::Restored { name, time, gap: reached.gap, others: source.alternatives }, text)
         }
         Outcome::NoBackup => (Report::NoBackup, format!("nothing was restored: {} is empty", arguments.from)),
         Outcome::HasData if arguments.if_empty => {
@@ -132,11 +167,14 @@ struct VerifiedBackup {
     manifest: Manifest,
     /// The initial snapshot of each shard in the new log, starting with the directory shard.
     snapshots: Vec<NewSnapshot>,
+    reached: RestoredPoint,
+    /// The history from the log archive. `None` if the backup is restored without an archive.
+    replayed: Option<ReplayedChunks>,
 }
 
 impl VerifiedBackup {
-    /// Reads and verifies the backup. Returns `None` if there is no backup and `--optional` allows starting
-    /// without one.
+    /// Reads and verifies the backup, and replays the log archive. Returns `None` if there is no backup and
+    /// `--optional` allows starting without one.
     ///
     /// `existing` contains the snapshots left by an interrupted restore.
     fn read(
@@ -145,8 +183,8 @@ impl VerifiedBackup {
         shards: u16,
         existing: &Snapshots,
     ) -> Result<Option<Self>, BackupError> {
-        let source = match BackupSource::find(&arguments.from)? {
-            Some(source) => source,
+        let plan = match RestorePlan::new(&arguments.from, arguments.time)? {
+            Some(plan) => plan,
             // Leftovers of an interrupted restore prove that a backup existed, so the room must not start
             // empty.
             None if arguments.optional && content == StorageContent::Nothing => return Ok(None),
@@ -154,46 +192,37 @@ impl VerifiedBackup {
         };
         let now_ms = SystemClock::new().now_ms();
         let mut snapshots = Vec::new();
-        let read =
-            encryption::decrypt(source.open()?, arguments.private_key_file.as_deref()).and_then(|input| {
-                archive::read(
-                    input,
-                    |mut shard| {
-                        if let (Shard::Channels(channels, Some(catalog)), true) =
-                            (&mut shard, arguments.without_history)
-                        {
-                            catalog.remove_segments_up_to(Cutoff {
-                                position: channels.position(),
-                                lineage: channels.lineage(),
-                            });
-                        }
-                        snapshots.push(initial_snapshot(shard, existing, now_ms));
-                    },
-                    |_, _| Ok(()),
-                )
-            });
-        let manifest = read.map_err(|error| {
-            BackupError(format!("{} {error}{}", source.location(), source.other_backups_hint()))
+        let mut shards_to_replay = Vec::new();
+        // Without a replay, only one decoded shard is in memory at a time.
+        let mut manifest = read_shards(arguments, &plan, shards, |shard| {
+            if plan.needs_replay() {
+                shards_to_replay.push(shard);
+            } else {
+                snapshots.push(initial_snapshot(shard, existing, now_ms));
+            }
         })?;
-        if manifest.shards != shards {
-            return Err(BackupError(format!(
-                "{} has {count} shards, but the new room has {shards}. Create it with shards: {count}",
-                source.location(),
-                count = manifest.shards
-            )));
-        }
+        let (reached, replayed) = if plan.needs_replay() {
+            let room = replay_archive(&plan, shards_to_replay, arguments.private_key_file.as_deref())?;
+            manifest.feature_level = room.feature_level.0;
+            snapshots.extend(room.shards.into_iter().map(|shard| initial_snapshot(shard, existing, now_ms)));
+            (room.reached, Some(room.chunks))
+        } else {
+            (plan.reached_by_backup(), None)
+        };
+        let source = plan.source;
         let matches_existing = |new: &NewSnapshot| {
             existing.by_shard.get(&new.meta.shard).is_none_or(|(old, _)| old.state == new.state)
         };
         if !snapshots.iter().all(matches_existing) {
             return Err(BackupError(format!(
-                "the store contains all or part of another backup than {}. Restore that other backup, or \
-                 recreate the room{}",
+                "the store contains all or part of another backup than {}, or of another point in time. \
+                 Repeat that other restore, or recreate the room. If the original room is still running, set a \
+                 time, so that every attempt restores the same data{}",
                 source.location(),
                 source.other_backups_hint()
             )));
         }
-        Ok(Some(Self { source, manifest, snapshots }))
+        Ok(Some(Self { source, manifest, snapshots, reached, replayed }))
     }
 
     /// Passes the snapshots and the message history to `write`, which stores them in the new log.
@@ -219,9 +248,7 @@ impl VerifiedBackup {
                 }
                 Ok(())
             };
-            let read = input.map(|input| {
-                archive::read(encryption::decrypt(input, arguments.private_key_file.as_deref())?, drop, send)
-            });
+            let read = input.map(|input| self.read_chunks(arguments, input, send));
             let has_writer_stopped = sender.is_closed();
             drop(sender);
             let written = writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -229,10 +256,67 @@ impl VerifiedBackup {
                 Some(Err(error)) if !has_writer_stopped => {
                     Err(BackupError(format!("{} {error}", self.source.location())))
                 }
-                _ => written.map_err(to_backup_error),
+                _ => written.map_err(BackupError::new),
             }
         })
     }
+
+    /// Passes the history chunks of the backup and of the replay to `send`, grouped by shard.
+    fn read_chunks(
+        &self,
+        arguments: &Arguments,
+        input: impl Read,
+        send: impl Fn(ShardId, NewChunk) -> io::Result<()>,
+    ) -> Result<(), ReadError> {
+        let mut replayed_result = Ok(());
+        // In a backup, a shard's state follows its chunks.
+        let send_replayed_chunks = |shard| {
+            if let (Shard::Channels(state, _), Some(replayed), Ok(())) =
+                (shard, &self.replayed, &replayed_result)
+            {
+                replayed_result =
+                    replayed.read(state.shard()).try_for_each(|chunk| send(state.shard(), chunk?));
+            }
+        };
+        let input = encryption::decrypt(input, arguments.private_key_file.as_deref())?;
+        archive::read(input, send_replayed_chunks, &send)?;
+        Ok(replayed_result?)
+    }
+}
+
+/// Reads and verifies a backup, and passes each shard to `on_shard`. `expected_shards` is the number of channel
+/// shards in the new room.
+fn read_shards(
+    arguments: &Arguments,
+    plan: &RestorePlan,
+    expected_shards: u16,
+    mut on_shard: impl FnMut(Shard),
+) -> Result<Manifest, BackupError> {
+    let on_shard = |mut shard| {
+        if let (Shard::Channels(channels, Some(catalog)), true) = (&mut shard, arguments.without_history) {
+            catalog
+                .remove_segments_up_to(Cutoff { position: channels.position(), lineage: channels.lineage() });
+        }
+        on_shard(shard);
+    };
+    let source = &plan.source;
+    let manifest = encryption::decrypt(source.open()?, arguments.private_key_file.as_deref())
+        .and_then(|input| archive::read(input, on_shard, |_, _| Ok(())))
+        .map_err(|error| {
+            let hint = match error {
+                ReadError::NotABackup | ReadError::Damaged(_) => plan.fallback_hint(),
+                _ => source.other_backups_hint(),
+            };
+            BackupError(format!("{} {error}{hint}", source.location()))
+        })?;
+    if manifest.shards != expected_shards {
+        return Err(BackupError(format!(
+            "{} has {count} shards, but the new room has {expected_shards}. Create it with shards: {count}",
+            source.location(),
+            count = manifest.shards
+        )));
+    }
+    Ok(manifest)
 }
 
 /// Builds a shard's initial snapshot for the restored log.
@@ -271,7 +355,7 @@ fn restore_to_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> R
         }
         Err(error) => return Err(BackupError(format!("cannot lock {path}: {error}"))),
     };
-    let content = restore::inspect_disk(&disk).map_err(to_backup_error)?;
+    let content = restore::inspect_disk(&disk).map_err(BackupError::new)?;
     if content == StorageContent::Room {
         return Ok(Outcome::HasData);
     }
@@ -294,12 +378,12 @@ fn restore_to_store<S: RestoreTarget, O: Future<Output = Result<OpenedStore<S>, 
         .worker_threads(1)
         .enable_all()
         .build()
-        .map_err(to_backup_error)?;
+        .map_err(BackupError::new)?;
     let open = || match runtime.block_on(open_with_retry(arguments.wait.as_duration(), &open)) {
         Err(OpenError::Full(reason)) => Err(explain_full_store::<S>(arguments, shards, reason)),
-        opened => opened.map_err(to_backup_error),
+        opened => opened.map_err(BackupError::new),
     };
-    let content = runtime.block_on(restore::inspect_store(&open()?)).map_err(to_backup_error)?;
+    let content = runtime.block_on(restore::inspect_store(&open()?)).map_err(BackupError::new)?;
     if content == StorageContent::Room {
         return Ok(Outcome::HasData);
     }
@@ -307,7 +391,9 @@ fn restore_to_store<S: RestoreTarget, O: Future<Output = Result<OpenedStore<S>, 
     let Some(backup) = VerifiedBackup::read(arguments, content, shards, &opened.snapshots)? else {
         return Ok(Outcome::NoBackup);
     };
-    runtime.block_on(restore::reclaim_space_if_short(&opened, &backup.snapshots)).map_err(to_backup_error)?;
+    runtime
+        .block_on(restore::reclaim_space_if_short(&opened, &backup.snapshots))
+        .map_err(BackupError::new)?;
     drop(opened);
     let opened = open()?;
     opened.store.set_feature_level(FeatureLevel(backup.manifest.feature_level));
@@ -319,7 +405,7 @@ fn restore_to_store<S: RestoreTarget, O: Future<Output = Result<OpenedStore<S>, 
 fn explain_full_store<S: RestoreTarget>(arguments: &Arguments, shards: u16, reason: String) -> BackupError {
     match VerifiedBackup::read(arguments, StorageContent::Nothing, shards, &Snapshots::default()) {
         Ok(Some(backup)) => {
-            to_backup_error(SpaceShortage::in_store::<S>(restore::restored_bytes(&backup.snapshots), 0))
+            BackupError::new(SpaceShortage::in_store::<S>(restore::restored_bytes(&backup.snapshots), 0))
         }
         Ok(None) => BackupError(reason),
         Err(error) => error,
@@ -339,8 +425,4 @@ async fn open_with_retry<S, O: Future<Output = Result<OpenedStore<S>, OpenError>
             opened => return opened,
         }
     }
-}
-
-fn to_backup_error(error: impl std::error::Error) -> BackupError {
-    BackupError(error.to_string())
 }

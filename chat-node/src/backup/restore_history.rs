@@ -71,7 +71,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     read_archive(arguments, &source, |shard| upload.record_shard(shard), |_, _| Ok(()))?;
     read_archive(arguments, &source, drop, |shard, chunk| upload.send_chunk(shard, &chunk))?;
     upload.wait_until_stored()?;
-    let report = Report::Restored { name: source.file().to_owned(), others: Vec::new() };
+    let report =
+        Report::Restored { name: source.file().to_owned(), time: None, gap: None, others: Vec::new() };
     write_report(arguments.report.as_deref(), &report)?;
     Ok(format!("restored the history of {}", source.location()))
 }

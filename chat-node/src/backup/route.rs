@@ -121,7 +121,7 @@ pub(crate) async fn handle_request(
 
 /// Returns a 403 response if this port is not allowed to serve or import backups, and `None` if it is
 /// allowed.
-pub(super) fn forbidden_port_response(routes: Routes, config: &NodeConfig) -> Option<Response<Body>> {
+pub(crate) fn forbidden_port_response(routes: Routes, config: &NodeConfig) -> Option<Response<Body>> {
     (routes != Routes::Control && !config.listeners.backups_on_admin).then(|| {
         http::text_response(
             StatusCode::FORBIDDEN,
@@ -136,7 +136,7 @@ pub(super) fn forbidden_port_response(routes: Routes, config: &NodeConfig) -> Op
 ///
 /// Full storage is not an error here. The room is then read-only but up to date, and a backup is especially
 /// important.
-async fn wait_until_caught_up(shared_state: &SharedState) -> Result<(), String> {
+pub(crate) async fn wait_until_caught_up(shared_state: &SharedState) -> Result<(), String> {
     if shared_state.phase() != Phase::Serving {
         return Err(shared_state.readiness_failure().unwrap_or_default());
     }

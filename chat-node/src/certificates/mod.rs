@@ -5,6 +5,7 @@ pub(crate) mod client_certificate;
 mod key_pair;
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
@@ -93,6 +94,14 @@ impl Certificates {
                 .transpose()?,
         };
         Ok((certificates, CertificateWatcher(watched)))
+    }
+
+    /// Returns the expiry time of each certificate that clients see, in Unix seconds, keyed by listener.
+    pub(crate) fn client_listener_expiry(&self) -> BTreeMap<String, i64> {
+        let certificates = self.ircs.iter().chain(&self.webs);
+        certificates
+            .map(|certificate| (certificate.listener().config_key().to_owned(), certificate.not_after()))
+            .collect()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Certificate> {

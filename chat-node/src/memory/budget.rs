@@ -37,6 +37,8 @@ pub(crate) struct MemoryBudget {
     pub(crate) lag_limit_bytes: usize,
     /// Maximum total size of the output buffered for a worker's clients while memory is low.
     pub(crate) low_memory_output_bytes: usize,
+    /// Maximum size of the latest log entries that the node retains for an archiver.
+    pub(crate) archive_buffer_bytes: usize,
 }
 
 /// The cgroup's memory limit at startup, or `u64::MAX` if there is none.
@@ -102,6 +104,7 @@ impl MemoryBudget {
             snapshot_bytes: (limit / 16 / shards).clamp(MIB, 16 * MIB),
             lag_limit_bytes: to_usize((limit / 8).min(64 * MIB)),
             low_memory_output_bytes: to_usize((limit / 32 / workers).max(4 * MIB)),
+            archive_buffer_bytes: to_usize(limit / 32),
         };
         #[cfg(debug_assertions)]
         if std::env::var_os("CHAT_TEST_SMALL_SEGMENTS").is_some() {

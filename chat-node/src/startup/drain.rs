@@ -25,6 +25,8 @@ const DEREGISTRATION_DELAY: Duration = Duration::from_secs(1);
 const DEREGISTRATION_DELAY_DIVISOR: u32 = 10;
 /// Maximum time that draining continues after a second shutdown signal.
 const FORCED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time that a node waits for the log archiver, unless the whole room is stopping.
+const ARCHIVE_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Disconnects all clients gradually, and returns when none are left or the time is up.
@@ -76,6 +78,29 @@ pub(crate) async fn drain(
             connections = left,
             "the drain deadline has passed; closing the remaining connections"
         );
+    }
+    if !is_forced {
+        tokio::select! {
+            () = flush_archive(shared_state, hibernates, end) => {}
+            () = second_signal => {}
+        }
+    }
+}
+
+/// Waits until the room's archiver, if it has one, has stored the entries that this node has received.
+///
+/// Before hibernation, no other node will remain to provide the entries, so the wait lasts until `deadline`.
+/// Otherwise the wait is short, and is skipped if the archiver is failing.
+async fn flush_archive(shared_state: &SharedState, hibernates: bool, deadline: Instant) {
+    let Some(archiver) = shared_state.archive_feed.archiver_status() else { return };
+    if archiver.problem.is_some() && !hibernates {
+        return;
+    }
+    let deadline = if hibernates { deadline } else { deadline.min(Instant::now() + ARCHIVE_FLUSH_TIMEOUT) };
+    let last_indexes = shared_state.log.status().shards.values().map(|shard| shard.last).collect();
+    let flush = shared_state.archive_feed.flush(last_indexes);
+    if time::timeout_at(deadline, flush).await.is_err() {
+        tracing::warn!("stopping although the archiver has not stored this node's latest log entries");
     }
 }
 

@@ -41,6 +41,7 @@ use crate::{
         self, AdminListeners, BindError, ClientListeners, ListenerAddresses, PeerEndpoint,
         acceptor::Acceptor, admission::Admission,
     },
+    log_archive::feed::ArchiveFeed,
     memory::{self, budget::MemoryBudget},
     startup::{
         drain, file_descriptors,
@@ -275,6 +276,7 @@ impl Node {
             hooks: Hooks::load(&config.hooks),
             log: Arc::clone(&log),
             segments: Arc::clone(&segments),
+            archive_feed: Arc::new(ArchiveFeed::new(budget.archive_buffer_bytes)),
             cluster,
             flushes,
             published: PublishedStatus::new(),
@@ -300,6 +302,7 @@ impl Node {
                 job_runner: managed
                     .take()
                     .map(|managed| job_runner(config, nonce, &shared_state, notices, managed)),
+                archive_feed: (index == 0).then(|| Arc::clone(&shared_state.archive_feed)),
                 password_hasher: password_hasher.clone(),
                 token_verifier: token_verifier.clone(),
                 log: Arc::clone(&log),
@@ -477,20 +480,21 @@ async fn prepare_shutdown(shared_state: &SharedState) {
     }
 }
 
-struct StopSignals {
+/// The signals that request a graceful shutdown: SIGTERM and SIGINT.
+pub(crate) struct StopSignals {
     terminate: tokio::signal::unix::Signal,
     interrupt: tokio::signal::unix::Signal,
 }
 
 impl StopSignals {
-    fn new() -> Result<Self, NodeError> {
+    pub(crate) fn new() -> Result<Self, NodeError> {
         Ok(Self {
             terminate: signal(SignalKind::terminate()).map_err(system_error("a signal handler"))?,
             interrupt: signal(SignalKind::interrupt()).map_err(system_error("a signal handler"))?,
         })
     }
 
-    async fn next(&mut self) {
+    pub(crate) async fn next(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}

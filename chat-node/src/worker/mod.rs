@@ -49,6 +49,7 @@ use mio::{Events, Poll, Token};
 
 use crate::{
     accounts::identity_provider::TokenVerifier,
+    log_archive::feed::ArchiveFeed,
     worker::{
         history_reader::HistoryReader,
         hook_posts::HookPosts,
@@ -128,6 +129,8 @@ pub(crate) struct WorkerSetup {
     pub(crate) worker_count: u16,
     /// Runs the node's background jobs. `None` for all workers except the first.
     pub(crate) job_runner: Option<JobRunner>,
+    /// Receives each applied entry for the log archiver. `None` for all workers except the first.
+    pub(crate) archive_feed: Option<Arc<ArchiveFeed>>,
     pub(crate) password_hasher: PasswordHasher,
     pub(crate) token_verifier: TokenVerifier,
     /// Called once, when this worker has applied all entries that were in the log at startup.
@@ -207,6 +210,9 @@ impl WorkerThread {
     pub(crate) fn new(setup: WorkerSetup, inbox: WorkerInbox, mut core: Worker) -> Self {
         if setup.log.leadership() == Leadership::SINGLE_NODE {
             core.set_local_log();
+        }
+        if let Some(feed) = &setup.archive_feed {
+            feed.start(&core);
         }
         core.set_max_tail_bytes(setup.tails.limit_bytes);
         Self {
@@ -447,7 +453,11 @@ impl WorkerThread {
                 let delivered = self.core.counters().deliveries;
                 for (shard, entry) in batch.iter() {
                     self.latency.on_committed(*shard, entry, arrived);
-                    self.core.on_committed(*shard, entry, now);
+                    self.core.on_committed_with(*shard, entry, now, |worker, shard, entry| {
+                        if let Some(feed) = &self.setup.archive_feed {
+                            feed.record(worker, shard, entry, arrived);
+                        }
+                    });
                 }
                 if std::mem::take(&mut self.is_next_batch_late) {
                     let late = self.core.counters().deliveries - delivered;

@@ -4,6 +4,7 @@ pub(crate) mod commands;
 mod damage;
 pub(crate) mod encryption;
 mod listing;
+pub(crate) mod log_archive;
 mod lost_data;
 mod no_space;
 mod object_store;

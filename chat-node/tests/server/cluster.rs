@@ -25,7 +25,7 @@ fn remove_member(node: SocketAddr, member: &str) -> u16 {
 }
 
 /// Waits until `shard` has a leader, and returns the leader's index in `room.node_specs`.
-fn leader_index(room: &Room, shard: usize) -> usize {
+pub(crate) fn leader_index(room: &Room, shard: usize) -> usize {
     let node_specs = &room.node_specs;
     eventually("the shard has a leader", || {
         let cluster = node_specs.iter().find_map(|spec| try_status(spec.admin)?.cluster)?;

@@ -10,7 +10,7 @@ use crate::{
     store::RESUMABLE,
 };
 
-fn announce_hibernation(node: &Node, body: &str) -> StatusCode {
+pub(crate) fn announce_hibernation(node: &Node, body: &str) -> StatusCode {
     admin_client(node.admin).request(Method::POST, HIBERNATE_PATH, body).expect("an answer").0
 }
 

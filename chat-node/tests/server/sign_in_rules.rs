@@ -324,15 +324,41 @@ fn missing_claims_come_from_user_info_with_the_same_subject() {
     let complete = room.token_with_groups("ben", &["staff"]);
     assert_eq!(room.exchange_code(&complete), (200, complete));
 
-    let bare = room.token(json!({"sub": "1"}));
+    // The hash is that of the provider's access token, `opaque`.
+    let bare = room.token(json!({"sub": "1", "at_hash": "bSKYhMEmi7CrMtjaMV0P5Q"}));
     let (_, tokens) = room.exchange_code(&bare);
     room.provider.set_user_info(&json!({"sub": "2", "preferred_username": "ann", "groups": ["staff"]}));
     room.assert_rejects(&tokens, "The access token is for somebody else");
     room.provider.set_user_info(&json!({"sub": "1", "email": "ann@example.org", "groups": ["staff"]}));
     room.sign_in("ann", &tokens, "");
-    room.assert_rejects(&format!("{bare}~guessed"), "did not tell who you are");
+    let with_revoked = room.token(json!({"sub": "1", "at_hash": "S7R_GG3yM-SLCdJB7k3vuA"}));
+    room.assert_rejects(&format!("{with_revoked}~revoked"), "did not tell who you are");
     let (_, unrelated) = room.exchange_code(&room.token(json!({"sub": "1", "at_hash": "of-another-token"})));
     room.assert_rejects(&unrelated, "was not issued with the ID token");
+}
+
+#[test]
+fn without_at_hash_user_info_needs_the_access_token_of_the_same_code_exchange() {
+    let secret = temp_dir();
+    fs::write(secret.path().join("secret"), "sesame").expect("written");
+    let oidc = format!("{ALLOW_STAFF_YAML}, clientSecretFile: '{}/secret'", secret.path().display());
+    let mut room = Room::start(&oidc, "");
+    room.provider.set_user_info(&json!({"sub": "1", "groups": ["staff"]}));
+    let bare = room.token(json!({"sub": "1", "preferred_username": "ann"}));
+    room.assert_rejects(&format!("{bare}~opaque"), "has no at_hash");
+    let (_, tokens) = room.exchange_code(&bare);
+    room.assert_rejects(&tokens.replace("~opaque", "~foreign"), "was not issued with the ID token");
+    // The sign-in need not reach the process that exchanged the code.
+    room.restart(&oidc, "");
+    room.sign_in("ann", &tokens, "");
+}
+
+#[test]
+fn without_at_hash_a_public_client_does_not_use_user_info() {
+    let room = Room::start(ALLOW_STAFF_YAML, "");
+    let bare = room.token(json!({"sub": "1", "preferred_username": "ann"}));
+    assert_eq!(room.exchange_code(&bare), (200, bare));
+    wait_until("the node logs the remedy", || room.node.log_output().contains("Set a client secret"));
 }
 
 #[test]

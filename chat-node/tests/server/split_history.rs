@@ -17,7 +17,10 @@ use contract::{
 use harness::node::config_file;
 
 use crate::{
-    backup::commands::{backup_command, run_command},
+    backup::{
+        commands::{backup_command, run_command},
+        log_archive::{Archiver, archive_command},
+    },
     client::{Client, tag},
     node::{Node, StartingNode, admin_client, eventually, node_command, temp_dir, wait_until},
     room::{Room, config_with, try_status},
@@ -292,6 +295,33 @@ fn a_backup_has_all_shards_and_a_restore_gives_each_node_its_part() {
     for _ in 0..2 {
         run_command(&mut room.restore_history(&newer)).expect("sent");
     }
+    room.wait_until_split();
+    room.assert_history_complete(ALL_SHARDS);
+}
+
+#[test]
+fn a_restore_joins_the_history_of_a_backup_and_of_the_log_archive() {
+    let (mut room, backups) = (SplitRoom::new(0), temp_dir());
+    room.bootstrap(2);
+    room.send_messages(1);
+    room.wait_until_split();
+    let mut command = archive_command(room.nodes.values().map(|node| node.admin), &backups, "5s");
+    let archiver = Archiver::start(&mut command, &room.nodes[&0]);
+    room.send_messages(0);
+    archiver.stop();
+
+    room = SplitRoom {
+        messages_per_channel: room.messages_per_channel,
+        guest_count: room.guest_count,
+        ..SplitRoom::new(1)
+    };
+    room.write_configs();
+    let mut restore = node_command();
+    restore.args(["restore", "--without-history", "--from"]).arg(backups.path());
+    run_command(restore.arg("--config").arg(config_file(&room.room.node_specs[0].data))).expect("restored");
+    room.bootstrap(4);
+    room.send_messages(3);
+    run_command(&mut room.restore_history(backups.path())).expect("sent");
     room.wait_until_split();
     room.assert_history_complete(ALL_SHARDS);
 }

@@ -272,6 +272,7 @@ fn a_rotated_certificate_is_used_without_disconnects() {
             fixture.server_certificate(listener) != before
         });
         assert_eq!(fixture.not_after(listener), 3_471_292_800.0);
+        assert_eq!(fixture.node.status().certificate_expiry[listener], 3_471_292_800);
     }
     client.send("PING still");
     client.wait("still");

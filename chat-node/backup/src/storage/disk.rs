@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
+
 use super::{BackupStorage, DirEntry, PendingFile, StorageError};
 use crate::name::BackupName;
 
@@ -75,13 +77,14 @@ impl BackupStorage for DiskStorage {
         self.path.join(file).display().to_string()
     }
 
-    fn entries(&self) -> Result<Vec<DirEntry>, StorageError> {
-        let listed = fs::read_dir(&self.path);
+    fn entries_in(&self, directory: &str) -> Result<Vec<DirEntry>, StorageError> {
+        let path = self.path.join(directory);
+        let listed = fs::read_dir(&path);
         match listed.and_then(|all| all.filter_map(|found| stat_entry(found).transpose()).collect()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !self.has_broken_link() => {
                 Ok(Vec::new())
             }
-            listed => listed.map_err(|error| storage_error("list", &self.path, &error)),
+            listed => listed.map_err(|error| storage_error("list", path.components().as_path(), &error)),
         }
     }
 
@@ -95,12 +98,23 @@ impl BackupStorage for DiskStorage {
     }
 
     fn create(&self, file: &str) -> Result<Box<dyn PendingFile + '_>, StorageError> {
-        fs::create_dir_all(&self.path).map_err(|error| storage_error("create", &self.path, &error))?;
-        self.remove_abandoned()?;
-        let (path, partial) = (self.path.join(file), self.path.join(format!("{file}{PARTIAL_SUFFIX}")));
-        let created = OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&partial);
-        let file = created.map_err(|error| storage_error("create", &partial, &error))?;
-        Ok(Box::new(PartialFile { file, partial, path, directory: &self.path }))
+        if self.path.is_dir() {
+            self.remove_abandoned()?;
+        }
+        Ok(PartialFile::create(self.path.join(file), PARTIAL_SUFFIX)?)
+    }
+
+    fn put(&self, file: &str, bytes: &[u8]) -> Result<(), StorageError> {
+        // The same file may be written again, so the leftover of a killed process must not block the name.
+        let suffix = format!(".{}{PARTIAL_SUFFIX}", Timestamp::now().as_nanosecond());
+        let mut pending = PartialFile::create(self.path.join(file), &suffix)?;
+        pending.write_all(bytes)?;
+        pending.finish().map(drop)
+    }
+
+    fn delete_empty_directory(&self, directory: &str) {
+        // A directory that still has other files is left alone.
+        let _ = fs::remove_dir(self.path.join(directory));
     }
 
     fn delete(&self, file: &str) -> Result<(), StorageError> {
@@ -114,14 +128,40 @@ impl BackupStorage for DiskStorage {
     }
 }
 
-struct PartialFile<'a> {
+struct PartialFile {
     file: File,
     partial: PathBuf,
     path: PathBuf,
-    directory: &'a Path,
 }
 
-impl Write for PartialFile<'_> {
+impl PartialFile {
+    /// Creates a temporary file that [`PendingFile::finish`] renames to `path`. Its name is `path` followed by
+    /// `suffix`.
+    fn create(path: PathBuf, suffix: &str) -> Result<Box<Self>, StorageError> {
+        let directory = parent_directory(&path);
+        create_directory_durably(directory).map_err(|error| storage_error("create", directory, &error))?;
+        let mut partial = path.clone();
+        partial.as_mut_os_string().push(suffix);
+        let created = OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&partial);
+        let file = created.map_err(|error| storage_error("create", &partial, &error))?;
+        Ok(Box::new(Self { file, partial, path }))
+    }
+}
+
+fn parent_directory(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Creates a directory and its ancestors, and flushes the directory's entry in its parent.
+fn create_directory_durably(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+    fs::create_dir_all(directory)?;
+    File::open(parent_directory(directory))?.sync_all()
+}
+
+impl Write for PartialFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file
             .write_all(bytes)
@@ -134,20 +174,20 @@ impl Write for PartialFile<'_> {
     }
 }
 
-impl PendingFile for PartialFile<'_> {
+impl PendingFile for PartialFile {
     fn finish(self: Box<Self>) -> Result<u64, StorageError> {
         let finish = || -> io::Result<u64> {
             self.file.sync_all()?;
             let bytes = self.file.metadata()?.len();
             fs::rename(&self.partial, &self.path)?;
-            File::open(self.directory)?.sync_all()?;
+            File::open(parent_directory(&self.path))?.sync_all()?;
             Ok(bytes)
         };
         finish().map_err(|error| storage_error("write", &self.path, &error))
     }
 }
 
-impl Drop for PartialFile<'_> {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         // A finished file was already renamed. If the removal fails, a later backup removes the file.
         let _ = fs::remove_file(&self.partial);

@@ -2,15 +2,14 @@
 
 use std::io::{self, Read, Write};
 
-use bytes::{Buf, Bytes};
 use contract::backup::S3_SCHEME;
-use futures::{StreamExt, stream::BoxStream};
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, aws::AmazonS3, path::Path};
 use tokio::runtime::{self, Runtime};
 
 use super::{
     BackupStorage, DirEntry, PendingFile, StorageError,
     s3_client::{self, Client},
+    s3_download::Download,
     s3_error::{self, Action},
 };
 
@@ -41,7 +40,7 @@ impl S3Storage {
     }
 
     fn path(&self, file: &str) -> Path {
-        self.prefix.clone().join(file)
+        file.split_terminator('/').fold(self.prefix.clone(), Path::join)
     }
 
     fn storage_error(&self, action: Action, file: &str, error: &object_store::Error) -> StorageError {
@@ -57,13 +56,14 @@ impl BackupStorage for S3Storage {
         format!("{S3_SCHEME}{}/{}{slash}{file}", self.bucket, self.prefix)
     }
 
-    fn entries(&self) -> Result<Vec<DirEntry>, StorageError> {
-        let listed = self.runtime.block_on(self.client.store.list_with_delimiter(Some(&self.prefix)));
-        let listed = listed.map_err(|error| self.storage_error(Action::List, "", &error))?;
+    fn entries_in(&self, directory: &str) -> Result<Vec<DirEntry>, StorageError> {
+        let prefix = self.path(directory);
+        let listed = self.runtime.block_on(self.client.store.list_with_delimiter(Some(&prefix)));
+        let listed = listed.map_err(|error| self.storage_error(Action::List, directory, &error))?;
         let files = listed.objects.iter().map(|object| (&object.location, object.size));
         let all = files.chain(listed.common_prefixes.iter().map(|folder| (folder, 0)));
         // S3 consoles create a directory as an empty object with the directory's name. Skip that object.
-        let inside = all.filter(|(path, _)| **path != self.prefix);
+        let inside = all.filter(|(path, _)| **path != prefix);
         Ok(inside
             .filter_map(|(path, bytes)| Some(DirEntry { name: path.filename()?.to_owned(), bytes }))
             .collect())
@@ -71,11 +71,7 @@ impl BackupStorage for S3Storage {
 
     fn open(&self, file: &str) -> Result<Option<Box<dyn Read + '_>>, StorageError> {
         match self.runtime.block_on(self.client.store.get(&self.path(file))) {
-            Ok(found) => Ok(Some(Box::new(Download {
-                folder: self,
-                stream: found.into_stream(),
-                buffered: Bytes::new(),
-            }))),
+            Ok(found) => Ok(Some(Box::new(Download::new(&self.runtime, &self.client.store, found)))),
             Err(error) if s3_error::is_not_found(&error) => {
                 // The bucket itself may be missing, in which case listing it returns an error.
                 self.entries().map(|_| None)
@@ -107,23 +103,6 @@ impl BackupStorage for S3Storage {
 
     fn keeps_deleted_files(&self) -> bool {
         self.client.http.saw_delete_marker()
-    }
-}
-
-struct Download<'a> {
-    folder: &'a S3Storage,
-    stream: BoxStream<'static, object_store::Result<Bytes>>,
-    buffered: Bytes,
-}
-
-impl Read for Download<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.buffered.is_empty() {
-            let Some(next) = self.folder.runtime.block_on(self.stream.next()) else { return Ok(0) };
-            self.buffered =
-                next.map_err(|error| io::Error::other(s3_error::explain(&error, Action::Read)))?;
-        }
-        (&mut self.buffered).reader().read(buffer)
     }
 }
 

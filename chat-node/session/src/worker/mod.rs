@@ -232,12 +232,25 @@ impl Worker {
 
     /// Handles a committed log entry. Each shard's entries must arrive in order and without gaps.
     pub fn on_committed(&mut self, shard: ShardId, entry: &Arc<Entry>, now: Now) {
+        self.on_committed_with(shard, entry, now, |_, _, _| {});
+    }
+
+    /// Like [`Self::on_committed`], but calls `on_applied` after each entry that is applied. An entry is applied
+    /// only after the entries of other shards that it depends on, so one call may apply no entry or several.
+    pub fn on_committed_with(
+        &mut self,
+        shard: ShardId,
+        entry: &Arc<Entry>,
+        now: Now,
+        mut on_applied: impl FnMut(&Self, ShardId, &Entry),
+    ) {
         self.now = now;
         self.reorder_buffer.push(shard, Arc::clone(entry));
         loop {
             let next = self.reorder_buffer.pop(|shard| self.replicas.position(shard));
             let Some((shard, entry)) = next else { break };
             self.deliver_entry(shard, &entry);
+            on_applied(self, shard, &entry);
         }
         self.run_ready_connections();
     }

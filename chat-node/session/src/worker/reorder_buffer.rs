@@ -19,18 +19,18 @@ use chat_state::{
 
 /// Holds committed entries until the entries in other shards that they depend on have been applied.
 #[derive(Debug, Default)]
-pub(crate) struct ReorderBuffer {
+pub struct ReorderBuffer {
     waiting: BTreeMap<ShardId, VecDeque<Arc<Entry>>>,
 }
 
 impl ReorderBuffer {
-    pub(crate) fn push(&mut self, shard: ShardId, entry: Arc<Entry>) {
+    pub fn push(&mut self, shard: ShardId, entry: Arc<Entry>) {
         self.waiting.entry(shard).or_default().push_back(entry);
     }
 
     /// Removes and returns the next entry whose dependencies have been applied. The `position` callback
     /// returns how far a given shard has been applied.
-    pub(crate) fn pop(&mut self, position: impl Fn(ShardId) -> Position) -> Option<(ShardId, Arc<Entry>)> {
+    pub fn pop(&mut self, position: impl Fn(ShardId) -> Position) -> Option<(ShardId, Arc<Entry>)> {
         let ready = self.waiting.iter().find_map(|(shard, queue)| {
             let entry = queue.front()?;
             may_deliver(*shard, entry, &position).then_some(*shard)

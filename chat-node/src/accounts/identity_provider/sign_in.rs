@@ -18,7 +18,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::{
-    IdentityProvider, PROVIDER_UNAVAILABLE_MESSAGE, provider::ProviderMetadata,
+    IdentityProvider, PROVIDER_UNAVAILABLE_MESSAGE, claims::Claims, provider::ProviderMetadata,
     request_limiter::RequestLimiter, user_info,
 };
 use crate::listeners::http::{self, Body};
@@ -166,11 +166,25 @@ impl IdentityProvider {
         let claims = super::token::key_id(&id_token).ok().and_then(|key_id| {
             super::token::verify(&id_token, &self.metadata(key_id.as_deref())?.keys, &self.config).ok()
         });
-        let lacks_claims = claims.is_some_and(|claims| !self.policy().missing_claims(&claims).is_empty());
-        Ok(match access_token.filter(|_| lacks_claims && provider.userinfo_endpoint.is_some()) {
-            Some(access_token) => user_info::join_tokens(id_token, &access_token),
-            None => id_token,
-        })
+        let needs_user_info = |claims: &Claims| {
+            provider.userinfo_endpoint.is_some() && !self.policy().missing_claims(claims).is_empty()
+        };
+        let (Some(claims), Some(access_token)) = (claims.filter(needs_user_info), access_token) else {
+            return Ok(id_token);
+        };
+        let client_secret = self.read_client_secret().map_err(|_| PROVIDER_UNAVAILABLE_MESSAGE)?;
+        let tokens = user_info::join_tokens(&id_token, &claims, &access_token, client_secret.as_deref());
+        Ok(tokens.unwrap_or_else(|reason| {
+            tracing::warn!("cannot fetch missing claims from the UserInfo endpoint: {reason}");
+            id_token
+        }))
+    }
+
+    /// Reads the current client secret. Returns `None` for a public client.
+    pub(super) fn read_client_secret(&self) -> Result<Option<String>, String> {
+        let Some(file) = &self.config.client_secret_file else { return Ok(None) };
+        let secret = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        Ok(Some(secret.trim_end_matches(['\r', '\n']).to_owned()))
     }
 
     fn request_token(
@@ -180,9 +194,7 @@ impl IdentityProvider {
         mut form: Serializer<'_, String>,
     ) -> Result<TokenResponse, String> {
         let mut authorization = None;
-        if let Some(file) = &self.config.client_secret_file {
-            let secret = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-            let secret = secret.trim_end_matches(['\r', '\n']);
+        if let Some(secret) = self.read_client_secret()?.as_deref() {
             if provider.uses_basic_auth() {
                 let [id, secret] = [&*self.config.client_id, secret]
                     .map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());

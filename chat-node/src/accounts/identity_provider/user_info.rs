@@ -3,33 +3,97 @@
 //!
 //! The client may connect to a different node than the one that exchanged its authorization code. The client
 //! therefore sends the access token too, appended to the ID token.
+//!
+//! The client could substitute an access token of another application, and so gain the roles that the user has
+//! there. An access token is therefore accepted only if it is bound to the ID token: by the provider's `at_hash`
+//! claim, or by a MAC from the node that received both tokens. The MAC's key is the client secret, which all
+//! nodes share.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use ring::digest::{SHA256, SHA384, SHA512, digest};
+use ring::{
+    digest::{SHA256, SHA384, SHA512, digest},
+    hmac,
+};
 
 use super::{claims::Claims, provider::ProviderMetadata};
 
 /// Separator between the ID token and the access token. It is valid in a bearer token (RFC 6750) but never
 /// occurs in a JWT.
 const SEPARATOR: char = '~';
-/// Maximum combined size of the ID token and access token, so that they fit in a SASL message.
+/// Separator between the access token and the MAC.
+const MAC_SEPARATOR: &str = "~chatroom-mac.";
+/// Maximum size of the combined tokens, so that they fit in a SASL message.
 const MAX_COMBINED_BYTES: usize = 11_900;
 
-/// Joins the ID token and access token into one string. Returns only the ID token if the result would be too
-/// long.
-pub(super) fn join_tokens(id_token: String, access_token: &str) -> String {
-    if id_token.len() + access_token.len() >= MAX_COMBINED_BYTES {
-        tracing::warn!(
-            "cannot fetch missing claims from the UserInfo endpoint: the ID and access tokens are too large"
-        );
-        return id_token;
-    }
-    format!("{id_token}{SEPARATOR}{access_token}")
+/// The tokens of a sign-in, in the format `ID-TOKEN[~ACCESS-TOKEN[~chatroom-mac.MAC]]`.
+pub(super) struct Tokens<'a> {
+    pub(super) id_token: &'a str,
+    access_token: Option<&'a str>,
+    mac: Option<&'a str>,
 }
 
-/// Splits a combined token string into the ID token and the optional access token.
-pub(super) fn split_tokens(tokens: &str) -> (&str, Option<&str>) {
-    tokens.split_once(SEPARATOR).map_or((tokens, None), |(id, access)| (id, Some(access)))
+impl<'a> Tokens<'a> {
+    pub(super) fn parse(text: &'a str) -> Self {
+        let (pair, mac) = text.rsplit_once(MAC_SEPARATOR).unzip();
+        let pair = pair.unwrap_or(text);
+        let (id_token, access_token) = pair.split_once(SEPARATOR).unzip();
+        Self { id_token: id_token.unwrap_or(pair), access_token, mac }
+    }
+
+    /// Returns the access token, if there is one. Fails with a message for the client if the access token is
+    /// not bound to the ID token, whose verified claims are `claims`.
+    pub(super) fn bound_access_token(
+        &self,
+        claims: &Claims,
+        client_secret: Option<&str>,
+    ) -> Result<Option<&'a str>, &'static str> {
+        let Some(access_token) = self.access_token else { return Ok(None) };
+        let is_bound = match (claims.text("at_hash"), self.mac, mac_key(client_secret)) {
+            (Some(hash), _, _) => matches_at_hash(hash, access_token),
+            (None, Some(mac), Some(key)) => {
+                let pair = format!("{}{SEPARATOR}{access_token}", self.id_token);
+                URL_SAFE_NO_PAD.decode(mac).is_ok_and(|mac| hmac::verify(&key, pair.as_bytes(), &mac).is_ok())
+            }
+            _ => {
+                return Err(
+                    "The access token cannot be verified, because the ID token has no at_hash claim: \
+                            send only the ID token, or sign in with the web client",
+                );
+            }
+        };
+        if is_bound {
+            Ok(Some(access_token))
+        } else {
+            Err("The access token was not issued with the ID token")
+        }
+    }
+}
+
+/// Joins the tokens from one response of the provider, in the format of [`Tokens`]. Fails with a reason for
+/// the log if no node would accept the result.
+pub(super) fn join_tokens(
+    id_token: &str,
+    claims: &Claims,
+    access_token: &str,
+    client_secret: Option<&str>,
+) -> Result<String, &'static str> {
+    let mut tokens = format!("{id_token}{SEPARATOR}{access_token}");
+    if claims.text("at_hash").is_none() {
+        let key = mac_key(client_secret).ok_or(
+            "the ID token has no at_hash claim. Set a client secret, or add the claims to the ID token",
+        )?;
+        let mac = URL_SAFE_NO_PAD.encode(hmac::sign(&key, tokens.as_bytes()));
+        tokens = format!("{tokens}{MAC_SEPARATOR}{mac}");
+    }
+    if tokens.len() > MAX_COMBINED_BYTES {
+        return Err("the ID and access tokens are too large");
+    }
+    Ok(tokens)
+}
+
+fn mac_key(client_secret: Option<&str>) -> Option<hmac::Key> {
+    let secret = client_secret.filter(|secret| !secret.is_empty())?;
+    Some(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
 }
 
 /// Fetches the user's claims from the OIDC UserInfo endpoint and merges them into `claims`. On failure,
@@ -40,11 +104,6 @@ pub(super) fn fetch_and_merge(
     access_token: &str,
 ) -> Result<(), String> {
     let Some(endpoint) = &provider.userinfo_endpoint else { return Ok(()) };
-    // An access token issued to another application could add the roles that the user has in that
-    // application.
-    if claims.text("at_hash").is_some_and(|hash| !matches_at_hash(hash, access_token)) {
-        return Err("The access token was not issued with the ID token".to_owned());
-    }
     let user_info = provider.client.get_with_token(endpoint, access_token).map_err(|error| {
         tracing::warn!(error, "cannot read the claims of a sign-in from the UserInfo endpoint");
         "The identity provider did not tell who you are, please sign in again"

@@ -17,7 +17,7 @@ pub(super) fn list_command(from: impl AsRef<Path>) -> Command {
 /// Runs a `backups` command, and returns the name and the size in bytes of each listed backup.
 pub(super) fn listed_backups(mut command: Command) -> Vec<(String, u64)> {
     let json = run_command(command.args(["--output", "json"])).expect("a list");
-    let BackupList { backups } = serde_json::from_str(&json).expect("JSON");
+    let BackupList { backups, .. } = serde_json::from_str(&json).expect("JSON");
     backups.into_iter().map(|backup| (backup.name, backup.bytes)).collect()
 }
 
@@ -54,6 +54,40 @@ fn backups_are_listed_oldest_first() {
         &["there is no backup typo.tar.gz"],
     );
     assert_fails_with(&mut list_command(folder.path().join("notes.txt/below")), &["cannot list"]);
+}
+
+#[test]
+fn an_empty_list_reports_the_other_backup_directories() {
+    let root = temp_dir();
+    for file in [
+        "old/forum/20261224T030000Z.tar.gz",
+        "old/forum/20261225T030000Z.tar.gz",
+        "old/forum/log/segment",
+        "games/log/20261223T030000Z.tar.gz",
+        "new/forum/log/segment",
+        "photos/2026/cat.jpg",
+        "notes.txt",
+    ] {
+        let path = root.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "").unwrap();
+    }
+    let other_directories = |directory: &str| -> Vec<String> {
+        let mut command = list_command(root.path().join(directory));
+        command.arg("--output=json").env(contract::backup::SEARCH_ROOT_VARIABLE, root.path());
+        let list: BackupList = serde_json::from_str(&run_command(&mut command).unwrap()).unwrap();
+        let others = list.other_directories.iter();
+        others
+            .map(|other| {
+                format!("{}/{} {} {}", other.namespace, other.room, other.backup_count, other.newest.taken_at)
+            })
+            .collect()
+    };
+    assert_eq!(
+        other_directories("new/forum"),
+        ["old/forum 2 2026-12-25T03:00:00Z", "games/log 1 2026-12-23T03:00:00Z"]
+    );
+    assert!(other_directories("old/forum").is_empty());
 }
 
 #[test]
@@ -110,21 +144,22 @@ fn the_newest_backup_of_each_other_room_is_reported() {
     let old =
         ["20200101T000000Z-lost.tar.gz", "20200102T000000Z-older.tar.gz.age", "20200103T000000Z-lost.tar.gz"];
     old.iter().for_each(|name| fs::write(folder.join(name), "12345").unwrap());
-    let Report::Stored { name, others, .. } =
+    let Report::Stored { name, taken_at, others, .. } =
         run_with_report(backup_command(&original.node, &folder).args(["--label", "new"]))
     else {
         panic!("no backup");
     };
     let found: Vec<_> = others.iter().map(|other| (other.name.as_str(), other.bytes)).collect();
     assert_eq!(found, [(old[2], 5), (old[1], 5)]);
+    let time = Some(taken_at.replace('Z', ".000Z"));
 
     let data = original.directory.path().join("new");
     assert_eq!(
         run_with_report(&mut restore_command(&folder, &data, LOCAL)),
-        Report::Restored { name: name.clone(), others }
+        Report::Restored { name: name.clone(), time: time.clone(), gap: None, others }
     );
     assert_eq!(
         run_with_report(&mut restore_command(folder.join(&name), &data, LOCAL)),
-        Report::Restored { name, others: Vec::new() }
+        Report::Restored { name, time, gap: None, others: Vec::new() }
     );
 }

@@ -2,6 +2,7 @@
 //! sends them.
 
 use std::{
+    fs,
     io::{self, BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     sync::atomic::{AtomicUsize, Ordering},
@@ -21,6 +22,15 @@ const PUT_OK_RESPONSE: &str = "200 OK\r\netag: \"1\"\r\n\r\n";
 /// `respond` receives the request head in lowercase. It returns the status, any headers, an empty line and
 /// the body.
 fn start_mock_server(respond: impl Fn(&str) -> String + Send + 'static) -> String {
+    start_raw_mock_server(move |request| {
+        let response = respond(request);
+        let (head, body) = response.split_once("\r\n\r\n").expect("an empty line");
+        format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into()
+    })
+}
+
+/// Starts a mock server that sends the bytes from `respond` and then closes the connection. Returns its URL.
+fn start_raw_mock_server(respond: impl Fn(&str) -> Vec<u8> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     let serve = move |stream: TcpStream| {
@@ -29,13 +39,7 @@ fn start_mock_server(respond: impl Fn(&str) -> String + Send + 'static) -> Strin
         let head = head.to_lowercase();
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
-        let response = respond(&head);
-        let (head, body) = response.split_once("\r\n\r\n").expect("an empty line");
-        write!(
-            &stream,
-            "HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
-            body.len()
-        )
+        (&stream).write_all(&respond(&head))
     };
     thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(|stream| drop(serve(stream))));
     url
@@ -181,4 +185,40 @@ fn sts_errors_are_distinguished_from_bucket_errors() {
     let denied =
         with_role(&start_mock_server(|_| error_response("403 Forbidden", "AccessDenied", "Not authorized")));
     assert!(denied.contains("trust policy") && denied.contains("Not authorized"), "{denied}");
+}
+
+/// Starts a server for `file` that breaks each connection after an eighth of the file, which is more often than
+/// the S3 client library resumes by itself. `etag_at` returns the ETag for a request's offset.
+fn start_breaking_server(file: Vec<u8>, etag_at: fn(usize) -> usize) -> String {
+    start_raw_mock_server(move |request| {
+        let size = file.len();
+        let offset: Option<usize> = request
+            .lines()
+            .find_map(|line| line.strip_prefix("range: bytes=")?.split('-').next()?.parse().ok());
+        let status = match offset {
+            Some(start) => format!("206 Partial Content\r\ncontent-range: bytes {start}-{}/{size}", size - 1),
+            None => "200 OK".to_owned(),
+        };
+        let start = offset.unwrap_or(0);
+        let head = format!(
+            "HTTP/1.1 {status}\r\nconnection: close\r\netag: \"{}\"\r\ncontent-length: {}\r\n\r\n",
+            etag_at(start),
+            size - start
+        );
+        [head.as_bytes(), &file[start..size.min(start + size.div_ceil(8))]].concat()
+    })
+}
+
+#[test]
+fn a_broken_download_is_resumed_unless_the_file_was_replaced() {
+    let original = SourceNode::start();
+    let file = fs::read(original.back_up()).unwrap();
+    let restore = |etag_at| {
+        let from = format!("{BACKUP_URL}/20261225T030000Z.tar.gz");
+        let command = restore_command(from, &original.directory.path().join("new"), LOCAL);
+        run_command(&mut with_s3_endpoint(command, &start_breaking_server(file.clone(), etag_at)))
+    };
+    let error = restore(|offset| offset).unwrap_err();
+    restore(|_| 1).expect("a restore");
+    assert!(error.contains("replaced during the download"), "{error}");
 }

@@ -54,6 +54,8 @@ pub(super) enum Part {
     /// Test that a chat node with 256 MiB of memory can handle ten million stored messages. Covers Raft and
     /// PostgreSQL rooms, including backup and restore.
     History,
+    /// Test that the log archive has no gap after S3 was unreachable for five minutes.
+    Archive,
     /// Run the end-to-end tests for single-node rooms, routine changes and backups. Uses the latest
     /// Kubernetes version.
     Rooms,
@@ -80,7 +82,7 @@ pub(super) enum Part {
 
 impl Part {
     pub(super) fn needs_root(&self) -> bool {
-        !matches!(self, Self::Seeds | Self::KnownBugs)
+        !matches!(self, Self::Seeds | Self::KnownBugs | Self::Archive)
     }
 }
 
@@ -101,6 +103,7 @@ fn run_part(runner: &Runner, part: Part) -> Result<()> {
         }
         Part::Seeds => run_more_seeds(runner),
         Part::KnownBugs => run_mutation_tests(runner),
+        Part::Archive => test_long_s3_outage(runner),
         Part::Tools => test_tooling(runner),
         // The remaining parts need root. Without root, skip them before spending minutes on compilation.
         _ if !as_root::obtain_root_or_skip(runner, &format!("--full {}", cli_name(&part))) => Ok(()),
@@ -146,6 +149,17 @@ fn run_more_seeds(runner: &Runner) -> Result<()> {
             .env("SIMULATION_SEEDS", "2000")
             .env("RIGHTS_SEEDS", "500")
             .env("ALL_TRANSCRIPTS", "1")
+            .run()
+    })
+}
+
+fn test_long_s3_outage(runner: &Runner) -> Result<()> {
+    let tools = prepare(runner, &[])?;
+    runner.run("log archiving through a long outage of S3", LONG_TIMEOUT, || {
+        tools
+            .nextest_command()?
+            .args(["--workspace", "--profile", "long", "--filterset", "test(/log_archive::object_store::/)"])
+            .env("S3_OUTAGE_SECONDS", "300")
             .run()
     })
 }

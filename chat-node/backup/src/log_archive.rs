@@ -1,0 +1,86 @@
+//! The log archive, which stores a room's committed log entries next to its backups. Replaying the entries on
+//! top of a backup restores the room to any later point in time.
+//!
+//! The archive consists of *timelines*. A timeline is a sequence of numbered log files without a gap. Whenever
+//! entries could not be archived, a new timeline starts with a *base backup*.
+//!
+//! - Without I/O: `cut.rs` and `batch.rs` describe a part of the log, `entry_buffer.rs` holds a chat node's
+//!   recent entries, and `replay.rs` applies archived entries.
+//! - Stored formats: `log_file.rs` and `timeline.rs`.
+//! - A whole archive: `inventory.rs` relates timelines to backups, `ranges.rs` lists the restorable times, and
+//!   `expiry.rs` deletes the files that no backup needs.
+//! - Restoring: `restore_plan.rs` and `target_time.rs` select the backup and the timeline, and `reader.rs` replays
+//!   the timeline's files.
+
+use std::thread;
+
+use jiff::{SignedDuration, Timestamp};
+
+mod batch;
+mod cut;
+mod entry_buffer;
+mod expiry;
+mod inventory;
+mod log_file;
+mod ranges;
+mod reader;
+mod replay;
+mod restore_plan;
+mod target_time;
+#[cfg(test)]
+mod tests;
+mod timeline;
+
+pub use batch::{EncodedEntry, EntryBatch};
+pub use cut::{Cut, ShardProgress};
+pub use entry_buffer::{Discontinuity, EntryBuffer};
+pub use inventory::Inventory;
+pub use log_file::{LogFile, LogFileName};
+pub use ranges::restorable_ranges;
+pub use replay::{Replay, ReplayError};
+pub use restore_plan::{RestorePlan, RestoredPoint};
+pub use timeline::{BaseBackup, Timeline, TimelineName};
+
+/// Format number of the archive's files, and of the batches that a chat node sends to the archiver.
+const FORMAT: u8 = 1;
+
+/// Tolerated difference between the clocks that timestamp log entries, log files and backups.
+///
+/// Files are selected and retained with this margin. The archiver accepts entry times that are behind by at most
+/// half of it, which leaves the other half for the clock that names a backup.
+pub const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
+
+/// Number of log files that are downloaded or deleted at the same time. A day has thousands of small files, so
+/// sequential requests would mostly wait for round trips.
+const CONCURRENT_REQUESTS: usize = 8;
+
+/// Formats a time in RFC 3339 format with milliseconds, which is the precision of log entries.
+pub fn format_time(time: Timestamp) -> String {
+    format!("{time:.3}")
+}
+
+/// Converts the time of a log entry to a timestamp.
+pub fn time_from_ms(unix_ms: u64) -> Timestamp {
+    i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
+}
+
+/// Converts a timestamp to Unix milliseconds, the unit of a log entry's time.
+pub fn time_to_ms(time: Timestamp) -> u64 {
+    u64::try_from(time.as_millisecond()).unwrap_or(0)
+}
+
+/// Lazily calls `request` for each item, [`CONCURRENT_REQUESTS`] at a time, and yields the results in order.
+fn map_concurrently<'a, T: Sync, R: Send>(
+    items: &'a [T],
+    request: impl Fn(&'a T) -> R + Sync,
+) -> impl Iterator<Item = R> {
+    items.chunks(CONCURRENT_REQUESTS).flat_map(move |group| {
+        thread::scope(|scope| {
+            let threads: Vec<_> = group.iter().map(|item| scope.spawn(|| request(item))).collect();
+            let results = threads.into_iter().map(thread::ScopedJoinHandle::join);
+            results
+                .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .collect::<Vec<_>>()
+        })
+    })
+}

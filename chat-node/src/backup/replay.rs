@@ -1,0 +1,128 @@
+//! The step of `chat-node restore` that replays the log archive on top of the shards from a backup.
+//!
+//! The replayed messages are written to a temporary directory. Nothing reaches the new room's log until the whole
+//! replay has succeeded.
+
+use std::{env, fmt::Display, fs::Permissions, io, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
+
+use chat_backup::{
+    archive::Shard,
+    log_archive::{Replay, RestorePlan, RestoredPoint, time_to_ms},
+    storage::StorageError,
+};
+use chat_history::ReplayedHistory;
+use chat_log::{
+    disk::FileDisk,
+    snapshot::{NewChunk, SnapshotStore},
+};
+use chat_state::{
+    channels::ChannelShard,
+    ids::{FeatureLevel, ShardId},
+};
+use tempfile::TempDir;
+
+use super::BackupError;
+
+/// Size of the messages that all shards together may hold in memory during a replay.
+const MAX_TAIL_BYTES: u64 = 24 << 20;
+
+/// The result of a replay.
+pub(super) struct ReplayedRoom {
+    /// The shards, starting with the directory shard. Their catalogs include the replayed history.
+    pub(super) shards: Vec<Shard>,
+    pub(super) feature_level: FeatureLevel,
+    pub(super) reached: RestoredPoint,
+    pub(super) chunks: ReplayedChunks,
+}
+
+/// The history chunks that a replay has written. Dropping this value deletes them.
+pub(super) struct ReplayedChunks {
+    store: Arc<SnapshotStore>,
+    /// The replayed history of each channel shard, starting with shard 1.
+    histories: Vec<ReplayedHistory>,
+    _directory: TempDir,
+}
+
+/// Replays the archive that `plan` has selected. `shards` are all shards of the plan's backup, in order.
+pub(super) fn replay_archive(
+    plan: &RestorePlan,
+    shards: Vec<Shard>,
+    key_file: Option<&Path>,
+) -> Result<ReplayedRoom, BackupError> {
+    let mut directory = None;
+    let mut channels = Vec::new();
+    let mut catalogs = Vec::new();
+    for shard in shards {
+        match shard {
+            Shard::Directory(state) => directory = Some(*state),
+            Shard::Channels(state, catalog) => {
+                channels.push(*state);
+                catalogs.push(catalog);
+            }
+        }
+    }
+    let mut chunks = ReplayedChunks::new(channels.len()).map_err(scratch_error)?;
+    let directory = directory.expect("a backup starts with the directory shard");
+    let mut replay = Replay::new(directory, channels, plan.target().map(time_to_ms));
+    let reached = plan.replay(&mut replay, key_file, |replay| chunks.limit_memory(&mut replay.channels))?;
+
+    let feature_level = replay.directory.level();
+    let mut shards = vec![Shard::Directory(replay.directory.into())];
+    for ((mut state, catalog), history) in
+        replay.channels.into_iter().zip(catalogs).zip(&mut chunks.histories)
+    {
+        history.flush(&mut state).map_err(scratch_error)?;
+        // The shard may have started to use segments during the replay.
+        let mut catalog = catalog.or_else(|| state.snapshot().retention().map(|_| Default::default()));
+        if let Some(catalog) = &mut catalog {
+            catalog.segments.extend_from_slice(&history.catalog().segments);
+        }
+        shards.push(Shard::Channels(state.into(), catalog));
+    }
+    Ok(ReplayedRoom { shards, feature_level, reached, chunks })
+}
+
+impl ReplayedChunks {
+    fn new(channel_shards: usize) -> io::Result<Self> {
+        let directory = tempfile::Builder::new()
+            .prefix("chat-replay-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()?;
+        let store = Arc::new(SnapshotStore::new(Arc::new(FileDisk::open(directory.path())?)));
+        let histories = (0..channel_shards).map(|_| ReplayedHistory::new(store.clone())).collect();
+        Ok(Self { store, histories, _directory: directory })
+    }
+
+    /// Writes out the messages of the shards that hold the most, until the rest fits into [`MAX_TAIL_BYTES`].
+    fn limit_memory(&mut self, channels: &mut [ChannelShard]) -> Result<(), StorageError> {
+        let mut total_bytes: u64 = channels.iter().map(ChannelShard::tail_bytes).sum();
+        let mut by_size: Vec<_> = channels.iter_mut().zip(&mut self.histories).collect();
+        by_size.sort_by_key(|(shard, _)| shard.tail_bytes());
+        while total_bytes > MAX_TAIL_BYTES
+            && let Some((largest, history)) = by_size.pop()
+        {
+            total_bytes -= largest.tail_bytes();
+            history.flush(largest).map_err(scratch_error)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the chunks of a channel shard, one at a time.
+    pub(super) fn read(&self, shard: ShardId) -> impl Iterator<Item = io::Result<NewChunk>> {
+        let files = self.histories[usize::from(shard.0) - 1].catalog().files();
+        files.into_iter().map(move |file| {
+            let bytes = self
+                .store
+                .read_chunk(shard, &file)
+                .map_err(|error| io::Error::other(scratch_error(error)))?;
+            Ok(NewChunk { first: file.first, last: file.last, bytes })
+        })
+    }
+}
+
+fn scratch_error(error: impl Display) -> StorageError {
+    StorageError::permanent(format!(
+        "cannot keep the replayed messages in {}: {error}. Set TMPDIR to a writable directory with enough space",
+        env::temp_dir().display()
+    ))
+}

@@ -1,0 +1,112 @@
+//! Takes the base backup of a new timeline, while the follower is already archiving the timeline's entries.
+
+use std::{sync::Arc, time::Duration};
+
+use chat_backup::log_archive::{BaseBackup, Cut, MAX_CLOCK_SKEW, Timeline, TimelineName, time_from_ms};
+use tokio::{
+    sync::{SetOnce, mpsc},
+    task, time,
+};
+
+use super::{Archiver, Setup, destination::Upload, health::Activity};
+use crate::backup::create::{StoredBackup, take_backup};
+
+/// Delay before the first attempt. Names have a precision of one second, and a backup belongs to a timeline
+/// only if the backup's name has a later time.
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// Interval between checks that the timeline still has a backup, as a multiple of the maximum lag.
+const CHECK_INTERVAL_FACTOR: u32 = 2;
+
+impl Archiver {
+    /// Takes a base backup whenever `timeline` has no backup: at its start, and after its backups were deleted by
+    /// a user or a lifecycle rule. Returns once `has_ended` is set.
+    pub(super) async fn maintain_base_backup(
+        &self,
+        timeline: &Timeline,
+        uploads: mpsc::Sender<Upload>,
+        has_ended: &SetOnce<()>,
+    ) {
+        let record = async |base| {
+            uploads.send(Upload::Base(base)).await.expect("the queue is read until all senders are dropped");
+        };
+        let mut needs_backup = timeline.base.is_none();
+        loop {
+            if needs_backup {
+                let Some(base) = self.take_base_backup_with_retries(&timeline.start, has_ended).await else {
+                    return;
+                };
+                record(Some(base)).await;
+            }
+            tokio::select! {
+                () = self.wait_until_backups_are_gone(&timeline.name) => {}
+                _ = has_ended.wait() => return,
+            }
+            tracing::warn!(
+                "all backups of the current timeline were deleted, so a new base backup is needed"
+            );
+            record(None).await;
+            needs_backup = true;
+        }
+    }
+
+    /// Retries with exponential backoff. Returns `None` if `has_ended` is set before an attempt succeeds.
+    async fn take_base_backup_with_retries(
+        &self,
+        start: &Cut,
+        has_ended: &SetOnce<()>,
+    ) -> Option<BaseBackup> {
+        let mut delay = INITIAL_DELAY;
+        while time::timeout(delay, has_ended.wait()).await.is_err() {
+            let setup = Arc::clone(&self.setup);
+            let start = start.clone();
+            let attempt = task::spawn_blocking(move || take_base_backup(&setup, &start));
+            match attempt.await.expect("a backup does not panic") {
+                Ok(base) => {
+                    tracing::info!(backup = base.name, "stored a base backup");
+                    self.health.on_success(Activity::BaseBackup);
+                    return Some(base);
+                }
+                Err(reason) => {
+                    self.health
+                        .on_failure(Activity::BaseBackup, format!("cannot take a base backup: {reason}"));
+                }
+            }
+            delay = MAX_RETRY_DELAY.min(delay * 2);
+        }
+        None
+    }
+
+    /// Periodically lists the destination, until it has no backup that was taken after the timeline's start.
+    async fn wait_until_backups_are_gone(&self, timeline: &TimelineName) {
+        loop {
+            let setup = Arc::clone(&self.setup);
+            let listed =
+                task::spawn_blocking(move || setup.storage.backups()).await.expect("listing does not panic");
+            // The uploads report an unreachable destination.
+            if listed.is_ok_and(|backups| !backups.iter().any(|backup| timeline.precedes(backup))) {
+                return;
+            }
+            time::sleep(self.setup.max_lag * CHECK_INTERVAL_FACTOR).await;
+        }
+    }
+}
+
+/// Takes a backup, and checks that a timeline that starts at `start` can be replayed on top of it.
+fn take_base_backup(setup: &Setup, start: &Cut) -> Result<BaseBackup, String> {
+    let Setup { arguments, recipients, storage, .. } = setup;
+    let nodes = arguments.node_client().map_err(|error| error.to_string())?;
+    let stored = take_backup(&nodes, &**storage, arguments.label.as_ref(), recipients.as_ref(), |_| {});
+    let StoredBackup { name, cut, newest_entry_ms, .. } = stored.map_err(|error| error.reason)?;
+    if !cut.covers(start) {
+        return Err("the room's log has started a new lineage".to_owned());
+    }
+    if name.is_incomplete {
+        tracing::warn!(backup = %name, "the base backup lacks damaged history, so a restore must select it by name");
+    }
+    // A shard's time does not go back, so it can be in the future after a clock was wrong.
+    let time = Some(time_from_ms(newest_entry_ms))
+        .filter(|time| time.duration_since(name.taken_at) <= MAX_CLOCK_SKEW);
+    Ok(BaseBackup { name: name.to_string(), time: time.unwrap_or(name.taken_at + Duration::from_secs(1)) })
+}

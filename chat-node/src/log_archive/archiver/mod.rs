@@ -1,0 +1,237 @@
+//! The `chat-node archive` command, which follows a room's log and stores it next to the room's backups.
+//!
+//! Four activities run concurrently, so that a slow destination or a long backup does not stop the others:
+//!
+//! - `nodes.rs` finds the chat nodes, and sends them the status that `health.rs` tracks.
+//! - `follower.rs` fetches new entries and packs them into log files.
+//! - `base_backup.rs` takes the backup that a new timeline needs.
+//! - `destination.rs` stores the log files and the manifest.
+//!
+//! This file resumes the latest timeline, and starts a new one after each gap.
+
+mod base_backup;
+mod destination;
+mod follower;
+mod health;
+mod nodes;
+
+use std::{sync::Arc, time::Duration};
+
+use chat_backup::{
+    encryption::Recipients,
+    log_archive::{EntryBatch, Timeline, TimelineName, format_time},
+    storage::{self, BackupStorage},
+};
+use clap::Args;
+use contract::{
+    config::Telemetry,
+    duration::Span,
+    log_archive::{ArchiveGap, ArchiverPhase, DEFAULT_MAX_LAG, MAX_LAG_RANGE, SHUTDOWN_TIMEOUT},
+};
+use jiff::Timestamp;
+use tokio::{
+    runtime,
+    sync::{SetOnce, mpsc},
+    time::{self, Instant},
+};
+
+use self::{
+    destination::Resumption,
+    follower::{FollowEnd, Follower},
+    health::{Activity, Health},
+    nodes::Nodes,
+};
+use crate::{
+    backup::{BackupError, create::SharedArguments},
+    logging,
+    startup::node::StopSignals,
+};
+
+/// Maximum number of log files that wait for their upload. Further entries wait on the chat nodes.
+const MAX_QUEUED_FILES: usize = 4;
+/// Bounds of the pause after the archiver has fallen behind repeatedly.
+const MIN_OVERLOAD_PAUSE: Duration = Duration::from_secs(10);
+const MAX_OVERLOAD_PAUSE: Duration = Duration::from_mins(10);
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    shared: SharedArguments,
+    /// Longest time that an acknowledged message may take to reach the archive. New entries are uploaded three
+    /// times within this period.
+    #[arg(long, value_name = "DURATION", default_value_t = DEFAULT_MAX_LAG, value_parser = parse_max_lag)]
+    max_lag: Span,
+}
+
+fn parse_max_lag(text: &str) -> Result<Span, String> {
+    let max_lag = text.parse::<Span>().map_err(|error| error.to_string())?;
+    if !MAX_LAG_RANGE.contains(&max_lag) {
+        return Err(format!("expected a duration from {} to {}", MAX_LAG_RANGE.start(), MAX_LAG_RANGE.end()));
+    }
+    Ok(max_lag)
+}
+
+/// The archiver's immutable setup, which blocking tasks share.
+struct Setup {
+    arguments: SharedArguments,
+    max_lag: Duration,
+    recipients: Option<Recipients>,
+    storage: Box<dyn BackupStorage>,
+}
+
+/// The state that the archiver's activities share. They all run on one thread.
+struct Archiver {
+    setup: Arc<Setup>,
+    nodes: Nodes,
+    health: Health,
+    /// Set when the process receives SIGTERM or SIGINT.
+    stop_requested: SetOnce<()>,
+}
+
+/// Archives the room's log until the process is told to stop, and returns the message to print.
+pub(crate) fn run(Arguments { shared, max_lag }: Arguments) -> Result<String, BackupError> {
+    // Reject a malformed address or unusable certificates immediately.
+    shared.node_client()?;
+    let setup = Arc::new(Setup {
+        max_lag: max_lag.as_duration(),
+        recipients: shared.recipients()?,
+        storage: storage::open(&shared.to)?,
+        arguments: shared,
+    });
+    logging::init(&Telemetry::default());
+    let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(BackupError::new)?;
+    let nodes = Nodes::new(Arc::clone(&setup));
+    let archiver = Archiver { setup, nodes, health: Health::new(), stop_requested: SetOnce::new() };
+    let result = runtime.block_on(archiver.run_until_stopped());
+    // Do not wait for an upload or a base backup that is still blocked.
+    runtime.shutdown_background();
+    result.map(|()| "stopped archiving".to_owned())
+}
+
+impl Archiver {
+    async fn run_until_stopped(&self) -> Result<(), BackupError> {
+        let mut signals = StopSignals::new().map_err(BackupError::new)?;
+        let shutdown_deadline = async {
+            signals.next().await;
+            self.stop_requested.set(()).expect("only this task requests the stop");
+            // A second signal ends the wait.
+            let _ = time::timeout(SHUTDOWN_TIMEOUT.as_duration(), signals.next()).await;
+        };
+        let has_finished = tokio::select! {
+            result = self.archive() => result.map(|()| true)?,
+            never = self.nodes.send_heartbeats(&self.health) => match never {},
+            () = shutdown_deadline => false,
+        };
+        let status = self.health.heartbeat().status;
+        let unfinished_work = match status.phase {
+            ArchiverPhase::Archiving if has_finished => return Ok(()),
+            ArchiverPhase::Archiving => "an upload was still running",
+            ArchiverPhase::TakingBaseBackup => "the archive needs a new base backup",
+            ArchiverPhase::Starting => "the archiver had not caught up with the room",
+        };
+        Err(BackupError::new(format!(
+            "stopped before the latest entries were archived: {}. Start the archiver again while the room is running",
+            status.problem.as_deref().unwrap_or(unfinished_work)
+        )))
+    }
+
+    /// Archives one timeline after another. Returns after a stop was requested and the fetched entries are stored.
+    async fn archive(&self) -> Result<(), BackupError> {
+        let mut next = self.unless_stopped(self.resume_or_start()).await;
+        let mut overload_pause = Duration::ZERO;
+        while let Some(timeline) = next {
+            let started_at = Instant::now();
+            let Some(gap) = self.archive_timeline(&timeline).await? else { break };
+            if started_at.elapsed() > MAX_OVERLOAD_PAUSE {
+                overload_pause = Duration::ZERO;
+            }
+            self.health.on_gap(&gap);
+            next = self.unless_stopped(self.replace_timeline(&timeline, gap, &mut overload_pause)).await;
+        }
+        Ok(())
+    }
+
+    /// Starts the timeline that follows `previous` after a gap.
+    ///
+    /// If the archiver fell behind, it first waits for `overload_pause`, and doubles that pause for the next time.
+    /// A load that keeps outrunning the archiver would otherwise cause one base backup after another.
+    async fn replace_timeline(
+        &self,
+        previous: &Timeline,
+        gap: ArchiveGap,
+        overload_pause: &mut Duration,
+    ) -> Timeline {
+        // This manifest records the gap at the destination, so it is stored before any pause.
+        let timeline = self.start_timeline(Some(gap)).await;
+        if !timeline.start.has_same_lineages(&previous.start) {
+            return timeline;
+        }
+        let pause = *overload_pause;
+        *overload_pause = (pause * 2).clamp(MIN_OVERLOAD_PAUSE, MAX_OVERLOAD_PAUSE);
+        if pause.is_zero() {
+            return timeline;
+        }
+        let problem = format!(
+            "the archiver has fallen behind repeatedly, and pauses for {}. Give the archiver more CPU or a faster \
+             destination, or give the chat nodes more memory",
+            Span::from_secs(pause.as_secs())
+        );
+        self.health.on_failure(Activity::BaseBackup, problem);
+        time::sleep(pause).await;
+        self.start_timeline(timeline.gap).await
+    }
+
+    /// Runs `work`, but cancels it and returns `None` when a stop is requested.
+    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            result = work => Some(result),
+            _ = self.stop_requested.wait() => None,
+        }
+    }
+
+    async fn resume_or_start(&self) -> Timeline {
+        let EntryBatch { data_id, .. } = self.nodes.wait_for_end_of_log(&self.health).await;
+        let name = TimelineName::new(Timestamp::now(), self.setup.arguments.label.clone(), data_id);
+        match self.find_latest_timeline(name.label().cloned()).await {
+            Resumption::NoArchive => self.start_timeline(None).await,
+            Resumption::Resumable(timeline) => *timeline,
+            Resumption::Broken(gap) => {
+                self.health.on_gap(&gap);
+                self.start_timeline(Some(gap)).await
+            }
+        }
+    }
+
+    /// Starts a timeline at the current end of the room's log, and stores its manifest.
+    async fn start_timeline(&self, gap: Option<ArchiveGap>) -> Timeline {
+        let EntryBatch { data_id, through, .. } = self.nodes.wait_for_end_of_log(&self.health).await;
+        let name = TimelineName::new(Timestamp::now(), self.setup.arguments.label.clone(), data_id);
+        self.save_manifest(Timeline::new(name, data_id, through, gap)).await
+    }
+
+    /// Extends `timeline` until a gap ends it, and returns that gap. Returns `None` if a stop was requested.
+    async fn archive_timeline(&self, timeline: &Timeline) -> Result<Option<ArchiveGap>, BackupError> {
+        tracing::info!(to = self.setup.storage.location(""), timeline = %timeline.name, "archiving the log");
+        self.health.on_manifest_stored(timeline);
+        let (uploads, queue) = mpsc::channel(MAX_QUEUED_FILES);
+        let follower = Follower::new(self, timeline, uploads.clone());
+        let has_ended = SetOnce::new();
+        let follow = async {
+            let end = follower.run().await;
+            has_ended.set(()).expect("only this task ends the timeline");
+            end
+        };
+        let (end, (), stored) = tokio::join!(
+            follow,
+            self.maintain_base_backup(timeline, uploads, &has_ended),
+            self.store_uploads(timeline.clone(), queue)
+        );
+        let FollowEnd::Gap(reason) = end? else { return Ok(None) };
+        let after = match (&stored.base, &stored.gap) {
+            // A timeline without a base backup cannot be restored, so the earlier gap continues.
+            (None, Some(earlier)) => earlier.after.clone(),
+            _ => format_time(stored.latest_time()),
+        };
+        Ok(Some(ArchiveGap { after, reason }))
+    }
+}

@@ -4,11 +4,7 @@
 
 mod experiment;
 
-use std::{
-    env,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 use anstream::eprintln;
 use anyhow::Result;
@@ -69,7 +65,7 @@ enum Experiment {
 const EXIT_THRESHOLD_VIOLATED: u8 = 3;
 
 fn main() -> ExitCode {
-    if env::args_os().next().is_some_and(|program| Path::new(&program).ends_with(plugin::BINARY_NAME)) {
+    if plugin::is_invoked_as_plugin() {
         return plugin::main();
     }
     let experiment = match Arguments::parse().command {

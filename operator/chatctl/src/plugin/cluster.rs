@@ -11,6 +11,8 @@ use kube::{
 };
 use serde::de::DeserializeOwned;
 
+use super::{credentials::RenewalError, proxy::Proxy};
+
 /// Field manager name for the plugin's writes. It must not start with `kubectl`, because Flux removes the
 /// fields of such managers.
 const FIELD_MANAGER: &str = "chatctl";
@@ -19,6 +21,7 @@ pub(super) struct Cluster {
     pub(super) client: Client,
     /// Address of the API server.
     pub(super) server: String,
+    pub(super) proxy: Option<Proxy>,
     pub(super) namespace: String,
     /// Timeout for each request. Zero disables the timeout.
     pub(super) request_timeout: Duration,
@@ -73,7 +76,7 @@ impl Cluster {
                 None,
                 format!(
                     "the cluster at {} did not respond within {limit:?} (see --request-timeout)",
-                    self.server
+                    self.describe_route()
                 ),
             ),
         };
@@ -101,6 +104,14 @@ impl Cluster {
         self.request(&format!("read the log of pod {name}"), read).await
     }
 
+    /// Returns the address of the API server and its proxy, if any, for connection errors.
+    fn describe_route(&self) -> String {
+        match &self.proxy {
+            Some(proxy) => format!("{} through {}", self.server, proxy.describe()),
+            None => self.server.clone(),
+        }
+    }
+
     fn describe_error(&self, error: &kube::Error) -> (Option<u16>, String) {
         let server = &self.server;
         match error {
@@ -121,13 +132,16 @@ impl Cluster {
                     "the response from {server} could not be parsed ({error}): this plugin may be older than the operator"
                 ),
             ),
+            kube::Error::Service(error) if error.is::<RenewalError>() => (Some(401), error.to_string()),
             error => {
                 let chain = iter::successors(Some(error as &dyn Error), |&error| error.source());
                 let cause = chain.last().map(ToString::to_string).unwrap_or_default();
+                let route = self.describe_route();
+                let settings = if self.proxy.is_some() { "proxy settings" } else { "network" };
                 (
                     None,
                     format!(
-                        "no connection to the cluster at {server} ({cause}): check --context and your network"
+                        "no connection to the cluster at {route} ({cause}): check --context and your {settings}"
                     ),
                 )
             }

@@ -1,20 +1,19 @@
 //! kubectl's flags for selecting the cluster, user and namespace. The kubeconfig is resolved by the same
 //! rules as in kubectl.
 
-use std::{env, net::IpAddr, path::PathBuf, time::Duration};
+use std::{env, ffi::OsString, path::PathBuf, time::Duration};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use http::Uri;
-use hyper_util::client::proxy::matcher::Matcher;
 use kube::{
-    Client, Config,
-    config::{AuthInfo, Context, KubeConfigOptions, Kubeconfig, NamedCluster, NamedContext},
+    Config,
+    config::{AuthInfo, Context, ExecAuthCluster, Kubeconfig},
 };
 
-use super::{cluster::Cluster, room, wait};
+use super::{cluster::Cluster, credentials, proxy::Proxy, room, wait};
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(next_help_heading = "kubectl flags")]
 pub(super) struct Connection {
     /// Namespace of the room. Default: the namespace of the kubeconfig context.
@@ -73,10 +72,15 @@ impl Connection {
         let has_selection_flag =
             [&self.context, &self.cluster, &self.user, &self.server].into_iter().any(Option::is_some);
         let is_in_pod = kubeconfig.contexts.is_empty() && env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-        let mut config = if is_in_pod && !has_selection_flag && self.certificate_authority.is_none() {
-            Config::incluster().context("there is no kubeconfig, and this pod has no ServiceAccount token")?
+        let (mut config, proxy) = if is_in_pod && !has_selection_flag && self.certificate_authority.is_none()
+        {
+            (
+                Config::incluster()
+                    .context("there is no kubeconfig, and this pod has no ServiceAccount token")?,
+                None,
+            )
         } else {
-            self.resolve_config(kubeconfig).await?
+            self.resolve_config(&kubeconfig)?
         };
         self.set_user(&mut config);
         config.tls_server_name = self.tls_server_name.clone().or(config.tls_server_name);
@@ -85,14 +89,39 @@ impl Connection {
         config.default_retry = false;
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config)
-            .map_err(|error| anyhow!("cannot use the settings and credentials for {server}: {error}"))?;
-        Ok(Cluster { client, server, namespace, request_timeout: self.request_timeout })
+        let client = credentials::build_client(config, self)
+            .await
+            .with_context(|| format!("cannot use the settings and credentials for {server}"))?;
+        Ok(Cluster { client, server, proxy, namespace, request_timeout: self.request_timeout })
+    }
+
+    /// Returns the flags that make kubectl select the same cluster and kubeconfig user.
+    pub(super) fn kubectl_flags(&self) -> Vec<OsString> {
+        let mut flags = vec![format!("--request-timeout={}ms", self.request_timeout.as_millis()).into()];
+        if let Some(file) = &self.kubeconfig {
+            flags.extend(["--kubeconfig".into(), file.into()]);
+        }
+        for (name, value) in [
+            ("context", &self.context),
+            ("cluster", &self.cluster),
+            ("user", &self.user),
+            ("server", &non_empty(&self.server).map(with_default_scheme)),
+            ("certificate-authority", &self.certificate_authority),
+        ] {
+            flags.extend(value.as_ref().map(|value| format!("--{name}={value}").into()));
+        }
+        flags
+    }
+
+    /// Reads the selected user's current credentials from the kubeconfig.
+    pub(super) fn read_user(&self) -> Result<AuthInfo> {
+        let kubeconfig = self.read_kubeconfig()?;
+        Ok(find_user(&kubeconfig, &self.select_context(&kubeconfig)?))
     }
 
     /// Reads and merges the kubeconfig files. As in kubectl, a missing file is an error only if it was given
     /// with `--kubeconfig`.
-    fn read_kubeconfig(&self) -> Result<Kubeconfig> {
+    pub(super) fn read_kubeconfig(&self) -> Result<Kubeconfig> {
         let default_files = || match env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty()) {
             Some(paths) => env::split_paths(&paths).collect(),
             None => Vec::from_iter(env::home_dir().map(|home| home.join(".kube/config"))),
@@ -112,23 +141,30 @@ impl Connection {
         })
     }
 
-    /// Builds the client configuration from the selected kubeconfig context, cluster and user. Command-line
-    /// flags override the cluster's settings.
-    async fn resolve_config(&self, mut kubeconfig: Kubeconfig) -> Result<Config> {
-        let given = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
-        let mut context = match given(&self.context).or_else(|| given(&kubeconfig.current_context)) {
+    /// Returns the selected kubeconfig context, with the overrides of `--user` and `--cluster`.
+    fn select_context(&self, kubeconfig: &Kubeconfig) -> Result<Context> {
+        let mut context = match non_empty(&self.context).or_else(|| non_empty(&kubeconfig.current_context)) {
             Some(name) => find("context", &name, &kubeconfig.contexts, |found| &found.name)?
                 .context
                 .clone()
                 .unwrap_or_default(),
             None => Context::default(),
         };
-        if let Some(user) = given(&self.user) {
+        if let Some(user) = non_empty(&self.user) {
             find("user", &user, &kubeconfig.auth_infos, |found| &found.name)?;
             context.user = Some(user);
         }
-        context.namespace = given(&context.namespace);
-        context.cluster = given(&self.cluster).unwrap_or(context.cluster);
+        context.namespace = non_empty(&context.namespace);
+        context.cluster = non_empty(&self.cluster).unwrap_or(context.cluster);
+        Ok(context)
+    }
+
+    /// Builds the client configuration from the selected kubeconfig context, cluster and user. Command-line
+    /// flags override the cluster's settings.
+    ///
+    /// `Config::from_custom_kubeconfig` is not used, because it rejects proxy variables that kubectl accepts.
+    fn resolve_config(&self, kubeconfig: &Kubeconfig) -> Result<(Config, Option<Proxy>)> {
+        let context = self.select_context(kubeconfig)?;
         let mut cluster = match context.cluster.as_str() {
             "" => kube::config::Cluster::default(),
             name => find("cluster", name, &kubeconfig.clusters, |found| &found.name)?
@@ -136,33 +172,41 @@ impl Connection {
                 .clone()
                 .unwrap_or_default(),
         };
-        let Some(server) = given(&self.server).or_else(|| given(&cluster.server)) else {
+        let Some(server) = non_empty(&self.server).or_else(|| non_empty(&cluster.server)) else {
             bail!(
                 "no cluster is configured: choose one with --context, --kubeconfig or the KUBECONFIG environment variable"
             );
         };
-        let server = with_scheme("https", server);
+        let server = with_default_scheme(server);
         let address: Uri =
             server.parse().with_context(|| format!("{server} is not a valid API server address"))?;
         cluster.server = Some(server);
-        if let Some(file) = given(&self.certificate_authority) {
+        if let Some(file) = non_empty(&self.certificate_authority) {
             cluster.certificate_authority = Some(file);
             cluster.certificate_authority_data = None;
             cluster.insecure_skip_tls_verify = None;
         }
-        let proxy = given(&cluster.proxy_url).or_else(|| proxy_from_env(&address));
-
-        let (name, options) = (context.cluster.clone(), KubeConfigOptions::default());
-        kubeconfig.clusters =
-            vec![NamedCluster { name: name.clone(), cluster: Some(cluster), ..Default::default() }];
-        kubeconfig.contexts =
-            vec![NamedContext { name: name.clone(), context: Some(context), ..Default::default() }];
-        kubeconfig.current_context = Some(name);
-        let mut config = Config::from_custom_kubeconfig(kubeconfig, &options)
-            .await
+        let proxy = Proxy::select(&address, non_empty(&cluster.proxy_url).as_deref())?;
+        // The conversion reads the CA certificates.
+        let cluster = ExecAuthCluster::try_from(&cluster)
             .map_err(|error| anyhow!("cannot use the kubeconfig settings for {address}: {error}"))?;
-        config.proxy_url = proxy.map(|url| url.parse()).transpose().context("the proxy URL is invalid")?;
-        Ok(config)
+
+        let mut config = Config::new(address);
+        config.auth_info = find_user(kubeconfig, &context);
+        config.default_namespace = context.namespace.unwrap_or(config.default_namespace);
+        config.proxy_url = proxy.as_ref().map(|proxy| proxy.url.clone());
+        config.root_cert = cluster
+            .certificate_authority_data
+            .as_deref()
+            .filter(|pem| !pem.is_empty())
+            .map(parse_ca_certificates)
+            .transpose()?;
+        config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
+        config.tls_server_name.clone_from(&cluster.tls_server_name);
+        if let Some(plugin) = &mut config.auth_info.exec {
+            plugin.cluster = Some(cluster);
+        }
+        Ok((config, proxy))
     }
 
     fn set_user(&self, config: &mut Config) {
@@ -195,25 +239,25 @@ fn find<'a, T>(kind: &str, name: &str, all: &'a [T], name_of: impl Fn(&T) -> &St
     })
 }
 
-/// Returns the proxy URL for `server` from `HTTPS_PROXY` or `HTTP_PROXY`, following kubectl's rules.
-///
-/// Returns `None` for loopback addresses and for hosts in `NO_PROXY`.
-fn proxy_from_env(server: &Uri) -> Option<String> {
-    let variable = |name: &str| {
-        [name.to_owned(), name.to_lowercase()]
-            .iter()
-            .find_map(|name| env::var(name).ok().filter(|set| !set.is_empty()))
-    };
-    let host = server.host()?.trim_matches(['[', ']']);
-    if host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()) {
-        return None;
-    }
-    let proxy = variable(if server.scheme_str() == Some("http") { "HTTP_PROXY" } else { "HTTPS_PROXY" })?;
-    let proxy = with_scheme("http", proxy);
-    let matcher = Matcher::builder().all(proxy.clone()).no(variable("NO_PROXY").unwrap_or_default()).build();
-    matcher.intercept(server).map(|_| proxy)
+/// Returns the credentials of the context's user. As in kubectl, an unknown user has no credentials.
+fn find_user(kubeconfig: &Kubeconfig, context: &Context) -> AuthInfo {
+    let user = kubeconfig.auth_infos.iter().find(|user| Some(&user.name) == context.user.as_ref());
+    user.and_then(|user| user.auth_info.clone()).unwrap_or_default()
 }
 
-fn with_scheme(scheme: &str, address: String) -> String {
-    if address.contains("://") { address } else { format!("{scheme}://{address}") }
+fn parse_ca_certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let certificates = chat_trust::parse_pem_certificates(pem);
+    ensure!(
+        !certificates.is_empty(),
+        "the cluster's certificate-authority contains no certificate in PEM format"
+    );
+    Ok(certificates.iter().map(|certificate| certificate.to_vec()).collect())
+}
+
+fn non_empty(value: &Option<String>) -> Option<String> {
+    value.clone().filter(|value| !value.is_empty())
+}
+
+fn with_default_scheme(server: String) -> String {
+    if server.contains("://") { server } else { format!("https://{server}") }
 }

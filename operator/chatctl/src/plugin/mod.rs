@@ -3,23 +3,28 @@
 //! - Commands: `status/mod.rs`, `backup.rs`, `backups/mod.rs`, `restart.rs`, `report/mod.rs`.
 //! - Cluster access: kubectl's flags (`connection.rs`), requests and their errors (`cluster.rs`), a ChatRoom
 //!   and its objects (`room.rs`), the operator's Deployment (`installation.rs`).
+//! - Connection details: `proxy.rs`, and `credentials/mod.rs` for tokens that expire.
+//! - Shell completion: `completion.rs`.
 //! - Polling: `wait.rs` in general, and `job.rs` for Jobs.
 //! - All output goes through `output.rs`.
 
 mod backup;
 mod backups;
 mod cluster;
+mod completion;
 mod connection;
+mod credentials;
 mod installation;
 mod job;
 mod output;
+mod proxy;
 mod report;
 mod restart;
 mod room;
 mod status;
 mod wait;
 
-use std::{env, ffi::OsString, process::ExitCode};
+use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
@@ -29,7 +34,9 @@ use output::Format;
 pub use output::sanitize_line;
 
 /// File name of the plugin's binary, which kubectl uses to discover the plugin.
-pub const BINARY_NAME: &str = "kubectl-chatroom";
+const BINARY_NAME: &str = "kubectl-chatroom";
+/// File name under which kubectl looks for the plugin's shell completion.
+const COMPLETION_BINARY_NAME: &str = "kubectl_complete-chatroom";
 
 /// Exit code of `status` if the room has a problem. Code 2 is reserved for usage errors.
 const EXIT_UNHEALTHY: u8 = 3;
@@ -80,8 +87,24 @@ pub struct WithFlags<T: Args> {
     connection: Connection,
 }
 
+/// Returns whether the process was started under one of the file names that kubectl looks for.
+pub fn is_invoked_as_plugin() -> bool {
+    is_invoked_as(BINARY_NAME) || is_invoked_as(COMPLETION_BINARY_NAME)
+}
+
+fn is_invoked_as(name: &str) -> bool {
+    env::args_os().next().is_some_and(|path| Path::new(&path).ends_with(name))
+}
+
 /// Parses the process's arguments as `kubectl chatroom` and runs the command.
 pub fn main() -> ExitCode {
+    if is_invoked_as(COMPLETION_BINARY_NAME) {
+        let words = env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+        return run_to_exit(async {
+            completion::print_candidates(words).await;
+            Ok(ExitCode::SUCCESS)
+        });
+    }
     Arguments::parse_from(move_subcommand_first(env::args_os().collect())).command.run()
 }
 
@@ -100,19 +123,24 @@ fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
+/// Runs `task` on a new runtime, prints its error if it fails, and returns the exit code.
+fn run_to_exit(task: impl Future<Output = Result<ExitCode>>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(Into::into).and_then(|runtime| {
+        let result = runtime.block_on(task);
+        // A DNS lookup that timed out may still be running, so do not wait for it.
+        runtime.shutdown_background();
+        result
+    });
+    result.unwrap_or_else(|error| {
+        output::print_to_stderr(&format!("error: {error:#}"));
+        if error.is::<wait::TimedOut>() { EXIT_TIMED_OUT.into() } else { ExitCode::FAILURE }
+    })
+}
+
 impl Command {
     pub fn run(self) -> ExitCode {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let result = runtime.map_err(Into::into).and_then(|runtime| {
-            let result = runtime.block_on(self.execute());
-            // A DNS lookup that timed out may still be running, so do not wait for it.
-            runtime.shutdown_background();
-            result
-        });
-        result.unwrap_or_else(|error| {
-            output::print_to_stderr(&format!("error: {error:#}"));
-            if error.is::<wait::TimedOut>() { EXIT_TIMED_OUT.into() } else { ExitCode::FAILURE }
-        })
+        run_to_exit(self.execute())
     }
 
     async fn execute(self) -> Result<ExitCode> {

@@ -1,18 +1,28 @@
 //! Discovers the image and other operator settings for the pod that lists backups. They are taken from the
-//! first source that the user may read: the room's nodes, the operator, or another room.
+//! first source that the user may read: the room's nodes, the operator, another room, or a restore Job. The
+//! last resort is the image of the plugin's own release.
 
-use anyhow::{Context, Result};
 use clap::Args;
-use k8s_openapi::api::{apps::v1::Deployment, core::v1::PodTemplateSpec};
+use k8s_openapi::api::{apps::v1::Deployment, batch::v1::Job, core::v1::PodTemplateSpec};
 use operator::{names, node_tls::MasterKey, validate::Defaults};
 
 use super::source::Source;
-use crate::plugin::{cluster::Cluster, installation, room};
+use crate::plugin::{
+    cluster::{Cluster, labelled},
+    installation, output, room,
+};
+
+/// The chat node image of this release. The release workflow sets the variable to the image that it has pushed.
+/// Other builds use the default of the operator's chart.
+const RELEASE_IMAGE: &str = match option_env!("CHATROOM_NODE_IMAGE") {
+    Some(image) => image,
+    None => concat!("localhost/chat/chat-node:", env!("CARGO_PKG_VERSION")),
+};
 
 #[derive(Args)]
 pub(super) struct ImageFlags {
     /// Chat node image, version 0.4.0 or later. Default: the image used by the room, the operator, or another
-    /// room.
+    /// room, or else the image of this plugin's release.
     #[arg(long)]
     image: Option<String>,
     /// Name of an image pull Secret. Can be repeated.
@@ -28,13 +38,16 @@ struct DiscoveredSettings {
 }
 
 impl ImageFlags {
-    pub(super) async fn defaults(&self, cluster: &Cluster, source: &Source) -> Result<Defaults> {
+    pub(super) async fn defaults(&self, cluster: &Cluster, source: &Source) -> Defaults {
         let found = discover_settings(cluster, &source.room).await.unwrap_or_default();
         let of_spec = source.spec["node"]["image"].as_str().map(str::to_owned);
-        let image = self.image.clone().or(of_spec).or(found.image).context(
-            "cannot determine the chat node image, because neither the operator nor any room is visible to you: \
-             specify the image with --image",
-        )?;
+        let image = self.image.clone().or(of_spec).or(found.image).unwrap_or_else(|| {
+            output::print_to_stderr(&format!(
+                "Using the image {RELEASE_IMAGE}, because neither the operator nor any room is visible to you. \
+                 If the cluster cannot pull it, specify another chat node image with --image"
+            ));
+            RELEASE_IMAGE.to_owned()
+        });
         let cluster_assigns_users = match found.cluster_assigns_users {
             Some(assigns) => assigns,
             None => {
@@ -42,7 +55,7 @@ impl ImageFlags {
                 groups.is_ok_and(|all| all.groups.iter().any(|group| group.name == names::OPENSHIFT_GROUP))
             }
         };
-        Ok(Defaults {
+        Defaults {
             node_image: Some(image),
             image_pull_secrets: [self.image_pull_secret.clone(), found.pull_secrets].concat(),
             cluster_assigns_users,
@@ -54,7 +67,7 @@ impl ImageFlags {
             operator_namespace: None,
             installation: names::OPERATOR.into(),
             master_key: MasterKey::new(Default::default()),
-        })
+        }
     }
 }
 
@@ -69,10 +82,16 @@ async fn discover_settings(cluster: &Cluster, room: &str) -> Option<DiscoveredSe
     if let Some(own) = of_rooms(names::selector_text(room)).await {
         return Some(own);
     }
-    match installation::find_operator(cluster).await.ok().flatten().as_ref().map(settings_from_operator) {
-        Some(found) if found.image.is_some() => Some(found),
-        _ => of_rooms(format!("{}={}", names::APP_LABEL, names::NODE_APP)).await,
+    let operator = installation::find_operator(cluster).await.ok().flatten();
+    if let Some(found) = operator.as_ref().map(settings_from_operator).filter(|found| found.image.is_some()) {
+        return Some(found);
     }
+    if let Some(found) = of_rooms(format!("{}={}", names::APP_LABEL, names::NODE_APP)).await {
+        return Some(found);
+    }
+    // A room has no nodes until its restore has succeeded.
+    let jobs: Vec<Job> = cluster.list(&labelled(names::ROOM_LABEL)).await.ok()?;
+    jobs.into_iter().find_map(|job| settings_from_pod_template(job.spec?.template))
 }
 
 fn settings_from_pod_template(template: PodTemplateSpec) -> Option<DiscoveredSettings> {

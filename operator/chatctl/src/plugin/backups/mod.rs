@@ -11,7 +11,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use contract::backup::{BackupList, format_size};
+use contract::{
+    backup::{BackupList, format_size},
+    log_archive::format_ranges,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::{batch::v1::Job, core::v1::ServiceAccount, networking::v1::NetworkPolicy};
 use kube::{
@@ -55,7 +58,7 @@ pub(super) struct Listing {
 impl CommandOutput for Listing {
     fn lines(&self) -> Vec<String> {
         if self.list.backups.is_empty() {
-            return vec![format!("No backups found in {}", self.location)];
+            return self.no_backups_lines();
         }
         let now = Timestamp::now();
         let rows = self.list.backups.iter().map(|backup| {
@@ -67,7 +70,42 @@ impl CommandOutput for Listing {
                 if backup.is_encrypted { "yes" } else { "no" }.to_owned(),
             ]
         });
-        output::format_table(["NAME", "TAKEN", "AGE", "SIZE", "ENCRYPTED"], &rows.collect::<Vec<_>>())
+        let table =
+            output::format_table(["NAME", "TAKEN", "AGE", "SIZE", "ENCRYPTED"], &rows.collect::<Vec<_>>());
+        let text = table.join("\n") + &format_ranges(&self.list.restorable);
+        text.lines().map(str::to_owned).collect()
+    }
+}
+
+impl Listing {
+    /// Reports that the directory has no backups, and lists the directories that have some.
+    fn no_backups_lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("No backups found in {}", self.location)];
+        let others = &self.list.other_directories;
+        if !others.is_empty() {
+            let rows = others.iter().map(|other| {
+                [
+                    other.namespace.clone(),
+                    other.room.clone(),
+                    other.backup_count.to_string(),
+                    other.newest.taken_at.clone(),
+                ]
+            });
+            lines.extend([String::new(), "Other directories there have backups:".into()]);
+            lines.extend(output::format_table(
+                ["NAMESPACE", "ROOM", "BACKUPS", "NEWEST"],
+                &rows.collect::<Vec<_>>(),
+            ));
+            lines.push(String::new());
+        }
+        lines.push(match others.iter().find(|other| other.room == self.room) {
+            Some(other) => format!(
+                "To list the backups of {0}/{1}, add --from-namespace {0}",
+                other.namespace, other.room
+            ),
+            None => "If the room had another namespace or name, add --from-namespace or --from-room".into(),
+        });
+        lines
     }
 }
 
@@ -78,7 +116,7 @@ pub(super) async fn run(mut connection: Connection, options: &Options) -> Result
     }
     let cluster = &connection.open().await?;
     let source = options.source.resolve(cluster, manifest).await?;
-    let defaults = options.image.defaults(cluster, &source).await?;
+    let defaults = options.image.defaults(cluster, &source).await;
     let account = cluster.get::<ServiceAccount>(&names::service_account(&source.room)).await;
     let has_service_account = account.is_ok_and(|account| account.is_some());
     let Objects { job, policy, location } = objects::build_list_job(

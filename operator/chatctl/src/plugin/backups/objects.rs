@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use contract::backup::SEARCH_ROOT_VARIABLE;
 use k8s_openapi::{
     api::{
         batch::v1::{Job, JobSpec},
+        core::v1::EnvVar,
         networking::v1::NetworkPolicy,
     },
     apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta},
@@ -51,12 +53,17 @@ pub(super) fn build_list_job(
     let room = minimal_room(source, namespace, defaults)?;
     let settings = &room.backup.as_ref().context("the room has no backup location")?.spec;
     let directory = pod::backup_directory(&settings.to, &source.backed_up_namespace, &source.backed_up_room);
+    let root = directory.strip_suffix(&format!("/{}/{}", source.backed_up_namespace, source.backed_up_room));
     let task = pod::PodOptions {
         args: Vec::new(),
         location: &settings.to,
         read_only: true,
         resources: settings.resources.as_ref(),
-        env: Vec::new(),
+        env: vec![EnvVar {
+            name: SEARCH_ROOT_VARIABLE.into(),
+            value: root.map(str::to_owned),
+            value_from: None,
+        }],
         volumes: Vec::new(),
         mounts: Vec::new(),
         restart_policy: "Never",

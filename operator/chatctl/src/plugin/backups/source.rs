@@ -30,6 +30,9 @@ pub(super) struct SourceFlags {
     /// Namespace of the room that was backed up, if it differs from the room's namespace.
     #[arg(long, value_name = "NAMESPACE", value_parser = room::parse_dns_label)]
     from_namespace: Option<String>,
+    /// Name of the room that was backed up, if it differs from the room's name.
+    #[arg(long, value_name = "NAME", value_parser = room::parse_name)]
+    from_room: Option<String>,
     /// PersistentVolumeClaim that contains the backups.
     #[arg(long, value_name = "NAME", conflicts_with = "BucketFlags")]
     claim: Option<String>,
@@ -118,7 +121,11 @@ impl SourceFlags {
                 .clone()
                 .or_else(|| of_origin("namespace"))
                 .unwrap_or(namespace),
-            backed_up_room: of_origin("room").unwrap_or_else(|| name.clone()),
+            backed_up_room: self
+                .from_room
+                .clone()
+                .or_else(|| of_origin("room"))
+                .unwrap_or_else(|| name.clone()),
             room: name,
             spec,
             location,

@@ -29,6 +29,7 @@ async fn place_comes_from_the_room_a_manifest_or_flags() {
     server.write("room.yaml", manifest);
     for (line, namespace, image, folder) in [
         ("lounge", "team", "chat-node:1", "/backups/team/lounge"),
+        ("lounge --from-room first", "team", "chat-node:1", "/backups/team/first"),
         ("-f room.yaml", "old", "chat-node:2", "s3://new/old/gone"),
         ("gone -f room.yaml -n rescue --restore-source", "rescue", "chat-node:2", "/backups/old/first"),
         (
@@ -49,7 +50,7 @@ async fn place_comes_from_the_room_a_manifest_or_flags() {
             (&json!(image), &Value::Null)
         );
     }
-    assert_eq!(server.requests("DELETE jobs").len(), 4);
+    assert_eq!(server.requests("DELETE jobs").len(), 5);
     let policies = server.requests("POST networkpolicies");
     assert_eq!(policies.len(), 2);
     assert_eq!(policies[0].body["metadata"]["ownerReferences"][0]["uid"], "new-uid");
@@ -60,7 +61,6 @@ async fn place_comes_from_the_room_a_manifest_or_flags() {
 async fn room_that_is_gone_gets_the_image_of_the_operator() {
     let server = server_with_backup_list().await;
     server.run("backups gone").await.expect(1, &["no ChatRoom gone", "--filename"]);
-    server.run("backups gone --claim disk").await.expect(1, &["--image"]);
     server.run("backups gone --bucket b").await.expect(1, &["--secret"]);
     server.run("backups gone --claim disk --region here").await.expect(2, &["--region"]);
     server.run("backups lounge --prefix other").await.expect(2, &["--bucket"]);
@@ -94,4 +94,63 @@ async fn job_is_deleted_after_a_failure_a_timeout_and_a_signal() {
         wait_for_exit(child).await.expect(1, &[]);
         assert_eq!(server.requests("DELETE jobs").len(), 1);
     }
+}
+
+#[tokio::test]
+async fn user_who_cannot_see_the_operator_needs_no_image_flag() {
+    let server = server_with_backup_list().await;
+    server.set_error("GET /apis/apps/v1/deployments", 403);
+    let release_image = concat!("localhost/chat/chat-node:", env!("CARGO_PKG_VERSION"));
+    server.run("backups gone --claim disk").await.expect(0, &["one.tar.gz", release_image, "--image"]);
+    assert_eq!(last_pod(&server)["containers"][0]["image"], release_image);
+
+    let restore_pod = json!({"containers": [{"name": "chat-node", "image": "mirror/chat-node:4"}]});
+    server.set_list("jobs", &[json!({"metadata": {}, "spec": {"template": {"spec": restore_pod}}})]);
+    server.run("backups gone --claim disk").await.expect(0, &[]);
+    assert_eq!(last_pod(&server)["containers"][0]["image"], "mirror/chat-node:4");
+}
+
+#[tokio::test]
+async fn empty_list_shows_the_directories_that_have_backups() {
+    let server = server_with_backup_list().await;
+    let newest =
+        json!({"name": "one.tar.gz", "takenAt": "2026-01-01T00:00:00Z", "bytes": 1, "isEncrypted": false});
+    let others = json!([{"namespace": "old", "room": "lounge", "backupCount": 6, "newest": newest}]);
+    server.set("pods/job-pod/log", &json!({"backups": [], "otherDirectories": others}));
+    server
+        .run("backups lounge")
+        .await
+        .expect(0, &["No backups found in team/lounge", "lounge   6", "--from-namespace old"]);
+    let variable = json!({"name": contract::backup::SEARCH_ROOT_VARIABLE, "value": "/backups"});
+    assert!(last_pod(&server)["containers"][0]["env"].as_array().unwrap().contains(&variable));
+    assert_eq!(server.run("backups lounge -o json").await.json()["otherDirectories"], others);
+
+    // An older image does not search.
+    server.set("pods/job-pod/log", &json!({"backups": []}));
+    server.run("backups lounge").await.expect(0, &["No backups found", "--from-namespace"]);
+}
+
+#[tokio::test]
+async fn restorable_ranges_follow_the_backups() {
+    let server = server_with_backup_list().await;
+    assert_eq!(server.run("backups lounge").await.stdout.lines().count(), 2);
+    let mut list = server.run("backups lounge -o json").await.json();
+    list["restorable"] = json!([
+        {"from": "2026-01-01T00:00:00Z", "until": "2026-01-01T09:00:00Z", "backup": "one.tar.gz", "gapReason": "too slow\u{1b}"},
+        {"from": "2026-01-01T10:00:00Z", "until": "2026-01-01T14:05:00Z", "backup": "two.tar.gz"},
+    ]);
+    server.set("pods/job-pod/log", &list);
+    let text = server.run("backups lounge").await.expect(0, &[]).stdout;
+    let rows: Vec<_> = text.lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    assert_eq!(
+        rows[2..],
+        [
+            "",
+            "RESTORABLE FROM UNTIL OLDEST BACKUP",
+            "2026-01-01T00:00:00Z 2026-01-01T09:00:00Z one.tar.gz",
+            r"gap: too slow\u{1b}",
+            "2026-01-01T10:00:00Z 2026-01-01T14:05:00Z two.tar.gz",
+        ]
+    );
+    assert_eq!(server.run("backups lounge -o json").await.json(), list);
 }

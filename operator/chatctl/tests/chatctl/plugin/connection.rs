@@ -117,6 +117,25 @@ async fn proxy_is_used_as_kubectl_does() {
 }
 
 #[tokio::test]
+async fn proxy_errors_mention_the_proxy_but_not_its_password() {
+    let (server, proxy) = (Server::start().await, Server::start().await);
+    proxy.set_error("CONNECT ", 502);
+    let address = proxy.url.trim_start_matches("http://");
+    let run = async |line: &str, scheme: &str| {
+        let mut command = server.command(line);
+        command.env("HTTPS_PROXY", format!("{scheme}ann:hush@{address}")).env("NO_PROXY", "localhost,");
+        let output = wait_for_exit(command.spawn().unwrap()).await;
+        assert!(!output.stderr.contains("hush"), "{}", output.stderr);
+        output
+    };
+    run("status lounge", "http://").await.expect(0, &[]);
+    let remote = "status lounge --server https://cluster.invalid";
+    run(remote, "").await.expect(1, &[&format!("through the proxy {address} from HTTPS_PROXY")]);
+    assert!(proxy.wait_for("CONNECT").await.headers.contains_key("proxy-authorization"));
+    run(remote, "ftp://").await.expect(1, &["HTTPS_PROXY is not a valid proxy URL"]);
+}
+
+#[tokio::test]
 async fn closed_pipe_is_no_failure() {
     let server = Server::start().await;
     for (line, code) in [("status lounge", 0), ("status lounge -o json", 0), ("status other", 1)] {

@@ -2,7 +2,9 @@
 //! hard to produce in a real cluster. The scenarios in `dev/e2e` use a real cluster.
 
 mod backups;
+mod completion;
 mod connection;
+mod credentials;
 mod report;
 mod server;
 mod status;

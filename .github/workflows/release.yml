@@ -5,16 +5,47 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
-  packages: write
+  contents: read
+
+defaults:
+  run:
+    shell: bash
 
 jobs:
-  push:
+  # Unlike the binaries in the images, the plugin is linked dynamically. A static glibc loads the host's NSS modules
+  # to resolve names, which crashes on some distributions.
+  plugin:
     runs-on: ubuntu-latest
+    # The container's glibc determines the minimum version in docs/kubectl.md.
+    container: rust:1-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      # Installs the toolchain of rust-toolchain.toml, which `rustup target` does not do.
+      - run: rustup toolchain install
+      - run: .github/scripts/check-tag "$GITHUB_REF_NAME"
+      - run: apt-get update && apt-get install --yes gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+      - run: rustup target add aarch64-unknown-linux-gnu
+      - run: |
+          export CHATROOM_NODE_IMAGE="ghcr.io/${GITHUB_REPOSITORY,,}/chat-node:${GITHUB_REF_NAME#v}"
+          cargo build --locked --release --package chatctl --bin chatctl \
+            --target x86_64-unknown-linux-gnu --target aarch64-unknown-linux-gnu
+        env:
+          CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER: aarch64-linux-gnu-gcc
+      - run: |
+          .github/scripts/package-plugin "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_REF_NAME" target/plugin \
+            amd64=target/x86_64-unknown-linux-gnu/release/chatctl arm64=target/aarch64-unknown-linux-gnu/release/chatctl
+      - uses: actions/upload-artifact@v4
+        with: {name: plugin, path: target/plugin}
+
+  push:
+    needs: plugin
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+      packages: write
     steps:
       - uses: actions/checkout@v4
       - run: sudo apt-get update && sudo apt-get install --yes gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-      # Installs the toolchain of rust-toolchain.toml, which `rustup target` does not do.
       - run: rustup toolchain install
       - run: rustup target add aarch64-unknown-linux-gnu
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
@@ -22,13 +53,10 @@ jobs:
           TOKEN: ${{ secrets.GITHUB_TOKEN }}
       # Names of images are in lower case.
       - run: cargo xtask images --push "ghcr.io/${GITHUB_REPOSITORY,,}"
-      # `xtask images` has built chatctl, which is the plugin under that name.
+      - uses: actions/download-artifact@v4
+        with: {name: plugin, path: target/plugin}
       - run: |
-          mkdir plugin && cd plugin
-          cp ../target/x86_64-unknown-linux-gnu/release/chatctl kubectl-chatroom-linux-amd64
-          cp ../target/aarch64-unknown-linux-gnu/release/chatctl kubectl-chatroom-linux-arm64
-          sha256sum kubectl-chatroom-* > SHA256SUMS
           gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md."
-          gh release upload "$GITHUB_REF_NAME" --clobber ./*
+          gh release upload "$GITHUB_REF_NAME" --clobber target/plugin/*
         env:
           GH_TOKEN: ${{ secrets.GITHUB_TOKEN }}

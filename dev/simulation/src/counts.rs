@@ -50,6 +50,15 @@ pub struct Counts {
     pub purged_messages: [u64; RemovalCause::COUNT],
     /// Number of messages that exceeded their writer's share of history.
     pub burst_messages: u64,
+    /// Number of times no node could continue the log archive, so that a new timeline was needed.
+    pub archive_gaps: u64,
+    /// Number of restores to a target time that were compared with the room's state at that time.
+    pub point_in_time_restores: u64,
+    /// Number of point-in-time restores for which another node became the leader between the backup and the
+    /// target time.
+    pub restores_across_failovers: u64,
+    /// Number of messages that were replayed from the log archive and compared with the room's messages.
+    pub restored_messages: u64,
     pub entries: u64,
     pub acknowledged: u64,
     pub gaps: u64,
@@ -84,6 +93,10 @@ impl AddAssign for Counts {
             hours_until_purged,
             purged_messages,
             burst_messages,
+            archive_gaps,
+            point_in_time_restores,
+            restores_across_failovers,
+            restored_messages,
             entries,
             acknowledged,
             gaps,
@@ -115,6 +128,10 @@ impl AddAssign for Counts {
             *sum += count;
         }
         self.burst_messages += burst_messages;
+        self.archive_gaps += archive_gaps;
+        self.point_in_time_restores += point_in_time_restores;
+        self.restores_across_failovers += restores_across_failovers;
+        self.restored_messages += restored_messages;
         self.entries += entries;
         self.acknowledged += acknowledged;
         self.gaps += gaps;

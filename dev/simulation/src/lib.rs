@@ -17,7 +17,8 @@
 //! A run injects random faults, then removes them, after which the room must settle. A replicated room may
 //! first go through a scripted failure scenario (`incidents`). Before its faults are removed, a majority of
 //! its nodes must commit writes while the rest stay broken (`progress`). Any room may have a period without
-//! client traffic (`quiet_period`). Message history is audited throughout the run (`history`).
+//! client traffic (`quiet_period`). Message history is audited throughout the run (`history`). The log is
+//! archived, and restored to random points in time (`log_archive`).
 //!
 //! # Bugs that the simulation does not find
 //!
@@ -35,6 +36,8 @@
 //! - A purge that picks the wrong segments. A shard records removals per 16,384 positions, and no run has
 //!   that many events.
 //! - `maxBytes` trimming too much, or trimming a conversation that is not the largest.
+//! - Bugs in the archiver process, or in how a restore selects its files. The simulation runs only the entry
+//!   buffer, the log file format and the replay.
 //! - Slow history reads. Simulated reads take no time.
 //! - Bugs in the store crates. The model replaces those crates, so a stuck reader tests only the shared log
 //!   and the sessions.
@@ -62,6 +65,7 @@ mod incidents;
 pub mod injected_bugs;
 mod lifecycle;
 mod local_log;
+mod log_archive;
 mod log_handle;
 mod node;
 mod panics;

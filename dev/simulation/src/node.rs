@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use chat_backup::log_archive::{Cut, EntryBuffer, ShardProgress};
 use chat_history::{HistoryError, RecoveryPoint, RestoredState};
 use chat_log::log::Request;
 use chat_session::{BackgroundJobs, DeletionRules, Now, Random, SessionConfig, SettingsRevision, Worker};
@@ -110,6 +111,8 @@ pub(crate) struct Node {
     version: BinaryVersion,
     pub(crate) sim_workers: Vec<SimWorker>,
     pub(crate) log: NodeLog,
+    /// The entries that the first worker has applied, retained for the log archiver.
+    pub(crate) archive_buffer: EntryBuffer,
     background_jobs: BackgroundJobs,
     incarnation: Option<Incarnation>,
     /// Index of the last log entry of each shard when the process started.
@@ -219,11 +222,15 @@ impl Node {
             let ConfiguredTolerance { revision, node_failures } = cluster.tolerance;
             background_jobs = background_jobs.with_tolerance(revision, node_failures);
         }
+        let first_worker = &sim_workers[0].worker;
+        let archive_buffer =
+            EntryBuffer::new(Cut::of_replica(first_worker.directory(), first_worker.channels()));
         let mut node = Self {
             slot,
             version,
             sim_workers,
             log,
+            archive_buffer,
             background_jobs,
             incarnation: None,
             last_indexes_at_start: reference
@@ -246,6 +253,13 @@ impl Node {
 
     pub(crate) fn accepts_clients(&self) -> bool {
         self.is_ready && self.may_drain()
+    }
+
+    /// Returns whether the first worker has applied all entries that were in the log at startup.
+    ///
+    /// Until then, its state may not be a consistent cut, because each shard starts from its own snapshot.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.sim_workers[0].is_caught_up(&self.last_indexes_at_start)
     }
 
     pub(crate) fn may_drain(&self) -> bool {
@@ -457,7 +471,13 @@ impl Node {
                     "worker {worker} of node {} applies {shard}/{}",
                     self.slot, entry.index
                 ));
-                sim_worker.worker.on_committed(shard, &entry, now);
+                sim_worker.worker.on_committed_with(shard, &entry, now, |replica, shard, entry| {
+                    if worker == 0 {
+                        let progress =
+                            ShardProgress::of_shard(replica.directory(), replica.channels(), shard);
+                        self.archive_buffer.push(shard, entry, progress);
+                    }
+                });
                 self.version.check_supports(&sim_worker.worker)?;
                 if !self.has_read_lost_entries {
                     reference.check_replica_matches(

@@ -30,7 +30,7 @@ use crate::{
 const STATE_HASH_INTERVAL: u64 = 4;
 
 pub(crate) struct ReferenceReplica {
-    lineage: Lineage,
+    pub(crate) initial_lineage: Lineage,
     /// The committed entries of all shards, in the order in which they were applied.
     applied_entries: Vec<(ShardId, Arc<Entry>)>,
     /// Messages that were committed but later lost from the log. Each message is identified by its first
@@ -59,7 +59,7 @@ pub(crate) struct ReferenceReplica {
 impl ReferenceReplica {
     pub(crate) fn new(shards: u16, lineage: Lineage, follows_limits: bool) -> Self {
         Self {
-            lineage,
+            initial_lineage: lineage,
             applied_entries: Vec::new(),
             lost_messages: BTreeSet::new(),
             loss_count: 0,
@@ -84,6 +84,11 @@ impl ReferenceReplica {
 
     pub(crate) fn shard(&self, shard: ShardId) -> &ChannelShard {
         &self.channels[usize::from(shard.0) - 1]
+    }
+
+    /// Returns all entries of a shard, oldest first.
+    pub(crate) fn entries(&self, shard: ShardId) -> &[Arc<Entry>] {
+        self.entries.get(&shard).map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn entry(&self, shard: ShardId, index: Index) -> Option<&Arc<Entry>> {
@@ -237,7 +242,8 @@ impl ReferenceReplica {
     /// Simulates a loss of log entries by rebuilding the state from only the first `kept_entries` entries.
     pub(crate) fn rewind(&mut self, kept_entries: usize) -> Result<(), Violation> {
         let shards = u16::try_from(self.channels.len()).expect("shards are numbered by u16");
-        let before = std::mem::replace(self, Self::new(shards, self.lineage, self.history.applies_limits));
+        let before =
+            std::mem::replace(self, Self::new(shards, self.initial_lineage, self.history.applies_limits));
         for (shard, entry) in before.applied_entries.iter().take(kept_entries) {
             self.apply(*shard, entry)?;
         }
@@ -421,7 +427,11 @@ impl ReferenceReplica {
     }
 }
 
-fn encode_shard_state(directory: &Directory, channels: &[ChannelShard], shard: ShardId) -> Vec<u8> {
+pub(crate) fn encode_shard_state(
+    directory: &Directory,
+    channels: &[ChannelShard],
+    shard: ShardId,
+) -> Vec<u8> {
     match shard {
         ShardId::DIRECTORY => directory.encode_state(),
         ShardId(n) => {

@@ -44,6 +44,8 @@ pub enum Checker {
     Versions,
     /// Checks that the log opens after every crash and rejects corrupted data.
     Recovery,
+    /// Checks that a restore from the log archive produces the state that the room had at the target time.
+    Archive,
     /// Reports that the code under test panicked, which means that one of its internal invariants was
     /// violated.
     Panic,
@@ -65,6 +67,7 @@ impl Checker {
             Self::Raft => "C9 Raft",
             Self::Versions => "versions",
             Self::Recovery => "recovery",
+            Self::Archive => "archive",
             Self::Panic => "panic",
         }
     }

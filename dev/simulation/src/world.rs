@@ -14,6 +14,7 @@ use crate::{
     env::Env,
     faults::Fault,
     local_log::LINEAGE,
+    log_archive::SimArchiver,
     node::{ExitCause, LogBackend, Node, NodeLog, Work},
     plan::{Plan, RoomKind},
     reference_replica::ReferenceReplica,
@@ -39,6 +40,7 @@ pub(crate) struct World {
     pub(crate) backend: LogBackend,
     pub(crate) node_slots: Vec<NodeSlot>,
     pub(crate) reference: ReferenceReplica,
+    archiver: SimArchiver,
     pub(crate) clients: Vec<Client>,
     pub(crate) links: BTreeMap<u64, ClientLink>,
     next_link: u64,
@@ -119,6 +121,7 @@ impl World {
         let node_slots = (0..plan.nodes).map(node_slot).collect();
         Self {
             reference: ReferenceReplica::new(plan.channel_shards, lineage, plan.deletes_history),
+            archiver: SimArchiver::new(seed),
             plan,
             env,
             backend,
@@ -168,7 +171,8 @@ impl World {
         self.run_until(|world| world.are_nodes_ready_and_idle())?;
         self.check_replicas()?;
         self.check_purge()?;
-        self.check_second_session()
+        self.check_second_session()?;
+        self.archiver.end_timeline(&self.reference, &mut self.counts)
     }
 
     /// Runs the simulation until `is_reached` returns `true`. Returns a liveness violation if that takes too
@@ -245,6 +249,7 @@ impl World {
         self.run_store_logs()?;
         self.run_raft_nodes()?;
         crate::panics::check()?;
+        self.archiver.step(&mut self.node_slots, &self.reference, &mut self.counts)?;
         let possible = self.possible_actions();
         match self.env.rng.pick_weighted(&possible) {
             Some(action) => self.perform(action)?,
@@ -449,6 +454,7 @@ impl World {
         for session in self.clients.iter().flat_map(|client| &client.sessions) {
             session_checks::check_session(session, false, &self.reference)?;
         }
+        self.archiver.before_log_loss(&self.reference);
         self.reference.rewind(kept_entries)?;
         let mut on_lost_node = vec![false; self.clients.len()];
         for (slot, node_slot) in self.node_slots.iter_mut().enumerate() {

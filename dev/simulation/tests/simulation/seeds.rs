@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use chat_simulation::{Counts, Report, run};
+use chat_simulation::{Counts, Report, RoomKind, run};
 
 /// Environment variable that sets the number of seeds to run.
 const SEED_COUNT_VAR: &str = "SIMULATION_SEEDS";
@@ -56,9 +56,10 @@ fn no_seed_violates_an_invariant() {
     let mut all = Counts::default();
     let mut violations = Vec::new();
     let seeds: BTreeSet<u64> = (0..seed_count()).chain(REGRESSION_SEEDS).collect();
-    for report in run_on_all_cores(&Vec::from_iter(seeds)) {
+    let reports = run_on_all_cores(&Vec::from_iter(seeds));
+    for report in &reports {
         let seed = report.seed;
-        violations.extend(report.violation.map(|violation| format!("seed {seed}: {violation}\n")));
+        violations.extend(report.violation.as_ref().map(|violation| format!("seed {seed}: {violation}\n")));
         all += report.counts;
     }
     assert!(
@@ -83,11 +84,20 @@ fn no_seed_violates_an_invariant() {
         all.history_transfers,
         all.hours_until_purged,
         all.burst_messages,
+        all.archive_gaps,
+        all.restored_messages,
     ];
     assert!(
         counts.iter().chain(&all.purged_messages).all(|count| *count > 0),
         "the seeds do not cover all expected events, because some of these counts are 0: {all:?}"
     );
+    for room in [RoomKind::Replicated, RoomKind::SharedStore] {
+        assert!(
+            reports.iter().any(|report| report.room == room && report.counts.restores_across_failovers > 0),
+            "no restore across a failover was compared in a room of {}",
+            room.name()
+        );
+    }
 }
 
 #[test]

@@ -32,6 +32,7 @@ use crate::{
         RESPONSE_TIMEOUT,
         irc::{self, Echo},
     },
+    process::peak_memory,
     room::Room,
     store::StoreKind,
 };
@@ -231,12 +232,6 @@ fn measure_page_latency(room: &Room, timestamps: &[String]) -> Result<[Duration;
     }
     durations.sort_unstable();
     Ok([durations[PAGE_COUNT / 2], durations[PAGE_COUNT * 99 / 100]])
-}
-
-fn peak_memory(id: u32) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{id}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
 }
 
 /// Recursively evicts the files under `path` from the page cache, and returns their disk usage in bytes. A

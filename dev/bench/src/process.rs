@@ -72,6 +72,13 @@ pub(crate) fn pss_bytes(pid: u32) -> Result<u64> {
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
+/// Returns the peak resident set size (RSS) of a process, in bytes.
+pub(crate) fn peak_memory(pid: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
+    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
+}
+
 /// Raises the soft limit on open files to the hard limit. Child processes inherit the new limit.
 pub(crate) fn raise_open_file_limit() -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;

@@ -93,7 +93,7 @@ pub(crate) fn format_median_and_range(values: impl Iterator<Item = f64>, digits:
 }
 
 /// Returns the minimum, median and maximum of `values`. Panics if there are no values.
-fn min_median_max(values: impl Iterator<Item = f64>) -> [f64; 3] {
+pub(crate) fn min_median_max(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut all: Vec<f64> = values.collect();
     all.sort_by(f64::total_cmp);
     [all[0], all[all.len() / 2], all[all.len() - 1]]

@@ -11,8 +11,8 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 
-use super::{HISTORY_COPY_TIMEOUT, peak_memory, writer::Writer};
-use crate::{room::Room, store::StoreKind};
+use super::{HISTORY_COPY_TIMEOUT, writer::Writer};
+use crate::{process::peak_memory, room::Room, store::StoreKind};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -13,9 +13,10 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use super::{MAX_PAGE_P99_MS, MAX_START_SECONDS, evict_from_page_cache, peak_memory, writer};
+use super::{MAX_PAGE_P99_MS, MAX_START_SECONDS, evict_from_page_cache, writer};
 use crate::{
     load::{RESPONSE_TIMEOUT, connection::Connection, median_and_p99},
+    process::peak_memory,
     room::Room,
 };
 

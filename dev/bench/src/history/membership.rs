@@ -12,8 +12,8 @@ use anyhow::{Context, Result, ensure};
 use contract::status::NodeState;
 use harness::{process, wait_until};
 
-use super::{HISTORY_COPY_TIMEOUT, SHARDS, peak_memory};
-use crate::room::Room;
+use super::{HISTORY_COPY_TIMEOUT, SHARDS};
+use crate::{process::peak_memory, room::Room};
 
 pub(super) fn measure_join_and_recovery(room: &mut Room, chat_node: &Path) -> Result<()> {
     println!("\n| step | seconds | node's peak, MiB | new members' peak, MiB |\n|---|---|---|---|");

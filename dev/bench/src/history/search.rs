@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Result, ensure};
 
 use super::{
-    evict_from_page_cache, peak_memory,
+    evict_from_page_cache,
     writer::{CHANNEL_COUNT, vocabulary_word},
 };
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
         connection::Connection,
         irc::{self, Echo},
     },
+    process::peak_memory,
     room::Room,
 };
 

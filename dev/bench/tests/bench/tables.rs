@@ -24,3 +24,12 @@ fn scale_delivers_between_nodes() {
         "scale --log valkey --nodes 1,2 --channels 4 --channel-size 3 --rate 20 --rounds 1 --seconds 1";
     assert_eq!(count_table_rows(arguments, ["valkey"]), [2]);
 }
+
+#[test]
+fn archive_restores_the_last_messages() {
+    let arguments = "archive --store valkey --rate 20 --rounds 1 --seconds 1";
+    assert_eq!(
+        count_table_rows(arguments, ["without an archiver", "with an archiver", "restore"]),
+        [1, 1, 3]
+    );
+}

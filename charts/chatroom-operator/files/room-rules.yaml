@@ -56,6 +56,12 @@
 - apiGroups:
   - apps
   resources:
+  - controllerrevisions
+  verbs:
+  - delete
+- apiGroups:
+  - apps
+  resources:
   - deployments
   verbs:
   - get

@@ -1,12 +1,12 @@
 //! Executes the step of a plan: the one action, such as restarting a pod, that a reconcile may take.
 
 use k8s_openapi::api::{
-    apps::v1::StatefulSet,
+    apps::v1::{ControllerRevision, StatefulSet},
     core::v1::{PersistentVolumeClaim, Pod},
 };
 use kube::api::{DeleteParams, Patch, PatchParams};
 
-use super::{Rejection, Writer};
+use super::{ObjectPurpose, Rejection, Writer};
 use crate::{
     error::rejection_message,
     names,
@@ -46,6 +46,10 @@ impl Writer<'_> {
             | Step::RestartRemovedNode { target }
             | Step::RestartNode { target } => {
                 self.delete::<Pod>("Pod", target, DeleteParams::default()).await
+            }
+            Step::DiscardRevision { revision, stuck_pod } => {
+                self.delete_revision(revision).await
+                    && self.delete::<Pod>("Pod", stuck_pod, DeleteParams::default()).await
             }
             Step::DeleteClaim { target, .. } => {
                 let params = DeleteParams::default();
@@ -112,6 +116,22 @@ impl Writer<'_> {
                 self.patch_metadata::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, owners).await;
         }
         changed
+    }
+
+    /// Deletes a ControllerRevision of the StatefulSet, and returns whether the revision is gone.
+    ///
+    /// No precondition is needed: the name contains the template's hash, and Kubernetes recreates the revision
+    /// if the StatefulSet has returned to that template.
+    async fn delete_revision(&mut self, name: &str) -> bool {
+        self.metrics.count_write("ControllerRevision");
+        match self.api::<ControllerRevision>().delete(name, &DeleteParams::default()).await {
+            Ok(_) => true,
+            Err(kube::Error::Api(status)) if status.code == 404 => true,
+            Err(error) => {
+                self.record_failure(ObjectPurpose::Maintenance, "ControllerRevision", name, error);
+                false
+            }
+        }
     }
 
     /// Cancels a volume expansion by lowering the PVC's storage request to `size`. Returns whether that

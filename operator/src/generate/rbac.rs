@@ -30,6 +30,8 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
         // A StatefulSet is deleted, without its pods, only to recreate it: for larger volumes, or
         // when an old template does not run.
         rule("apps", &["statefulsets"], &["get", "list", "watch", "create", "patch", "delete"]),
+        // Discards an old template while a dead Kubernetes node prevents recreating the StatefulSet.
+        rule("apps", &["controllerrevisions"], &["delete"]),
         rule("apps", &["deployments"], &["get", "list", "watch", "create", "patch", "delete"]),
         rule("policy", &["poddisruptionbudgets"], &["get", "list", "watch", "create", "patch", "delete"]),
         // The Secret with a managed store's password is created, and certificate Secrets are applied. The

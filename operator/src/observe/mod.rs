@@ -5,13 +5,14 @@
 //! - Before an uncached object is created, because an unrelated object of the same name must not be modified.
 //! - For the volumes and Kubernetes nodes that unschedulable pods are waiting for.
 //! - For the events of a workload whose pods or Jobs cannot be created.
-//! - For the pods of backup and restore Jobs.
+//! - For the pods of backup and restore Jobs, and of a log archiver that is not healthy.
 //!
 //! `caches.rs` has the watches. Other files find orphaned objects (`adoption.rs`), changes by admission
 //! policies (`mutations.rs`), external autoscalers (`autoscalers.rs`), namespaces with their own operator
 //! (`other_operator.rs`), and the reasons why pods cannot be created (`creation_errors.rs`).
 
 pub(crate) mod adoption;
+mod archiver;
 mod autoscalers;
 mod backup;
 mod caches;
@@ -41,7 +42,7 @@ use crate::{
     api::{ChatRoom, Mode, ScalingDecision, Stateless, Store},
     build::Objects,
     error::Error,
-    names,
+    log_archive, names,
     nodes::NodeView,
     pods,
 };
@@ -100,6 +101,13 @@ impl Observed {
     /// Returns the PVCs of the chat nodes and of the operator-managed database.
     pub fn all_claims(&self) -> impl Iterator<Item = &Arc<PersistentVolumeClaim>> {
         self.claims.iter().chain(&self.store_claim)
+    }
+
+    /// Returns whether `pod` is unschedulable, and its volume is on a Kubernetes node that is not known to
+    /// accept pods.
+    pub fn is_stranded(&self, pod: &Pod) -> bool {
+        let host = self.volume_hosts.get(&names::pvc(&pod.name_any()));
+        host.is_some_and(|host| host.state != KubernetesNodeState::Schedulable)
     }
 
     /// Returns whether `pod` is a ready endpoint of `service`.
@@ -183,12 +191,13 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     let endpoints = caches.endpoints.list_for_room(&namespace, &name);
     let autoscalers = caches.autoscalers.list_for_room(&namespace, &name);
     let autoscalers = autoscalers.iter().map(|found| (found.name_any(), found.target_kind.clone())).collect();
+    caches.node_monitor.set_max_archive_lag(&pods, log_archive::max_lag(room));
     let nodes = pods
         .iter()
         .filter_map(|pod| pod.uid())
         .map(|uid| (uid.clone(), caches.node_monitor.view(&uid)))
         .collect();
-    Ok(Observed {
+    let mut observed = Observed {
         namespace,
         objects,
         backups,
@@ -207,7 +216,9 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         nodes,
         conflicting_objects,
         terminating,
-    })
+    };
+    archiver::add_pods(client, room, &mut observed).await?;
+    Ok(observed)
 }
 
 /// Returns whether a pod belongs to a deleted room that had the same name as `room`. `identity` is the ID

@@ -37,10 +37,13 @@ pub struct ScalePlan {
     /// Unlike `blocked_by`, this does not hold up other operations such as rollouts, because it may last
     /// indefinitely.
     pub insufficient_space: Option<String>,
-    /// Ordinals of pods that are stuck on a dead Kubernetes node and have already been replaced.
+    /// Ordinals of pods that are not Raft members and cannot run, because the pod or its volume is on an
+    /// unavailable Kubernetes node. Other pods take their place.
     ///
     /// Rollouts and restarts do not wait for these pods.
     pub abandoned_ordinals: Vec<i32>,
+    /// Describes an abandoned pod that is waiting for its volume, and how an administrator can release it.
+    pub stranded_pod_warning: Option<String>,
 }
 
 /// Returns the number of chat nodes that a stateful room should have: `spec.replicas`, or the current count
@@ -65,17 +68,34 @@ pub(super) fn scale_plan(
     let desired = desired_replicas(spec_replicas, stateful.voters(), observed);
     let lost = members_due_for_replacement(stateful, cluster_view, now);
     let target = target_replicas(stateful, cluster_view, observed, &lost, desired, now);
-    let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
+    let is_abandoned = |node: &&ClusterNode<'_>| {
+        let is_stuck = pods::is_lost(node.pod, now) || observed.is_stranded(node.pod);
+        is_stuck && is_unavailable_non_member(node, stateful, cluster_view, observed, now)
+    };
+    let abandoned_ordinals: Vec<_> =
+        cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
+    let planner = MembershipPlanner {
+        stateful,
+        observed,
+        cluster_view,
+        desired,
+        target,
+        abandoned_ordinals: &abandoned_ordinals,
+    };
     let replicas = planner.required_replicas();
     let insufficient_space = planner.insufficient_space_message();
     let NextChange { step, blocked_by } =
         planner.next_membership_change(&lost, replicas, insufficient_space.is_none());
-    let is_abandoned = |node: &&ClusterNode<'_>| {
-        pods::is_lost(node.pod, now) && is_unavailable_non_member(node, stateful, cluster_view, observed, now)
-    };
-    let abandoned_ordinals =
-        cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
-    ScalePlan { replicas, target, step, blocked_by, insufficient_space, abandoned_ordinals }
+    let stranded_pod_warning = planner.stranded_pod_warning();
+    ScalePlan {
+        replicas,
+        target,
+        step,
+        blocked_by,
+        insufficient_space,
+        abandoned_ordinals,
+        stranded_pod_warning,
+    }
 }
 
 /// Returns the dead Raft members that are due for replacement.
@@ -185,6 +205,8 @@ pub(super) struct MembershipPlanner<'a> {
     pub(super) desired: i32,
     /// Target replica count: `desired` plus the temporary replacements for unavailable nodes.
     target: i32,
+    /// See [`ScalePlan::abandoned_ordinals`].
+    pub(super) abandoned_ordinals: &'a [i32],
 }
 
 impl MembershipPlanner<'_> {
@@ -388,7 +410,10 @@ impl MembershipPlanner<'_> {
             return NextChange::default();
         }
         let Some(&member) = self.surplus_members().first() else {
-            let surplus_node = self.cluster_view.nodes.iter().find(|node| node.ordinal >= self.target);
+            let surplus_node =
+                self.cluster_view.nodes.iter().find(|node| {
+                    node.ordinal >= self.target && !self.abandoned_ordinals.contains(&node.ordinal)
+                });
             let blocked_by = surplus_node.map(|node| {
                 format!("pod {} is no longer needed and is about to be removed", node.pod.name_any())
             });

@@ -6,11 +6,12 @@
 //!
 //! - Every room: object comparison (`difference.rs`), configuration reloads (`config_reload.rs`), the Service's
 //!   traffic policy (`traffic_policy.rs`), moving clients (`rebalance.rs`), `backup.rs` with `retention.rs`,
-//!   `upgrade.rs`, `hibernation.rs`.
+//!   `archiver.rs`, `upgrade.rs`, `hibernation.rs`.
 //! - Stateless rooms: `scale.rs`.
 //! - Stateful rooms: `bootstrap.rs`, `membership.rs`, `rollout.rs`, `storage.rs`, `restored_volumes.rs`,
 //!   volumes on lost Kubernetes nodes (`unavailable_volumes.rs`), `unsafe_recovery.rs`.
 
+mod archiver;
 pub mod backup;
 pub mod bootstrap;
 pub mod config_reload;
@@ -131,6 +132,9 @@ pub enum Step {
     MarkRestoredClaimUsed { target: Target },
     /// Delete an outdated pod that cannot become ready, so that it is recreated from the current template.
     DeleteStuckPod { target: Target, because: String },
+    /// Delete the ControllerRevision of the previous pod template, and then a pod that cannot run with that
+    /// template. Without the revision, Kubernetes creates every pod from the latest template.
+    DiscardRevision { revision: String, stuck_pod: Target },
     /// Delete a pod so that its chat node restarts with the current configuration.
     ///
     /// This is used when:
@@ -239,8 +243,8 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     let certificates = if applied != Some(certificates_hash.as_str()) {
         Some(CertificateWrite::Apply(secrets))
     } else {
-        let mut backup_pods =
-            observed.backups.runs.iter().chain(&observed.backups.restore).flat_map(|run| &run.pods);
+        let runs = observed.backups.runs.iter().chain(&observed.backups.restore);
+        let mut backup_pods = runs.flat_map(|run| &run.pods).chain(&observed.backups.archiver_pods);
         (node_waits_for_volumes(observed) || backup_pods.any(pods::is_waiting_for_volumes))
             .then_some(CertificateWrite::CreateMissing(secrets))
     };

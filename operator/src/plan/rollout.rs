@@ -6,8 +6,8 @@
 //! pod where it was tried. If the previous template no longer works either, the StatefulSet is recreated
 //! without deleting its pods, and then has only the new template.
 //!
-//! The controller waits forever for a pod on a dead Kubernetes node. Once that pod's chat node has been
-//! replaced, the operator deletes the remaining pods itself, one at a time.
+//! The controller waits forever for a pod that is on a dead Kubernetes node, or whose volume is. Once that
+//! pod's chat node has been replaced, the operator deletes the remaining pods itself, one at a time.
 
 use std::sync::Arc;
 
@@ -39,17 +39,16 @@ pub(super) fn unblock_rollout_step(
 ) -> Option<Step> {
     let Observed { objects, store_pods, .. } = observed;
     let for_chat_nodes = || {
-        let StatefulView { stateful, cluster: cluster_view, .. } = view?;
+        let StatefulView { stateful, cluster: cluster_view, scale_plan, .. } = view?;
         let set = objects.stateful_set.as_deref()?;
         let may_delete = |pod: &Pod, expected: &str| {
             let node = cluster_view.nodes.iter().find(|node| node.pod.metadata.uid == pod.metadata.uid);
+            let node = node.filter(|node| !scale_plan.abandoned_ordinals.contains(&node.ordinal));
             node.is_some_and(|node| !is_needed_for_quorum(node, stateful, cluster_view))
                 && is_revision_viable(cluster_view, expected)
         };
         delete_stuck_pod(set, &observed.pods, may_delete, now)
-            .or_else(|| {
-                recreate_if_deadlocked(set, cluster_view, now).filter(|_| can_recreate(&observed.pods))
-            })
+            .or_else(|| resolve_deadlock(set, view?, &observed.pods, now))
             .or_else(|| continue_rollout_despite_lost_pod(set, view?))
     };
     let for_store = || delete_stuck_pod(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
@@ -82,23 +81,40 @@ fn delete_stuck_pod(
     Some(Step::DeleteStuckPod { target: Target::from_object(stuck.as_ref()), because })
 }
 
-/// Returns a step that recreates the StatefulSet if its rollout is deadlocked.
+/// Returns a step that discards the StatefulSet's old template if its rollout is deadlocked.
 ///
 /// A rollout updates pods from the highest ordinal down, and waits while any pod is unready. It deadlocks if
 /// a pod with a lower ordinal cannot become ready with the old template. Recreating the StatefulSet discards
-/// the old template.
-fn recreate_if_deadlocked(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Timestamp) -> Option<Step> {
-    let update = set.status.as_ref()?.update_revision.as_deref()?;
+/// the old template. While a pod on a dead Kubernetes node rules that out, the template's ControllerRevision
+/// is deleted instead.
+fn resolve_deadlock(
+    set: &StatefulSet,
+    view: &StatefulView<'_>,
+    pods: &[Arc<Pod>],
+    now: Timestamp,
+) -> Option<Step> {
+    let StatefulView { stateful, cluster: cluster_view, scale_plan, .. } = view;
+    let status = set.status.as_ref()?;
+    let update = status.update_revision.as_deref()?;
     if set.metadata.deletion_timestamp.is_some() || !is_generation_observed(set) || is_rolled_out(set) {
         return None;
     }
-    let mut outdated =
-        cluster_view.nodes.iter().filter(|node| node.is_active() && is_outdated(node.pod, update));
+    let needed =
+        cluster_view.nodes.iter().filter(|node| !scale_plan.abandoned_ordinals.contains(&node.ordinal));
+    let mut outdated = needed.filter(|node| node.is_active() && is_outdated(node.pod, update));
     let stuck = outdated.clone().find(|node| pods::is_past_ready_deadline(node.pod, now))?;
     let is_deadlocked = outdated.any(|node| node.ordinal > stuck.ordinal && pods::is_ready(node.pod));
-    let because = RecreateReason::OldTemplate { pod: stuck.pod.name_any() };
-    (is_deadlocked && is_revision_viable(cluster_view, update))
-        .then(|| Step::ReplaceStatefulSet { target: Target::from_object(set), because })
+    if !is_deadlocked || !is_revision_viable(cluster_view, update) {
+        return None;
+    }
+    if can_recreate(pods) {
+        let because = RecreateReason::OldTemplate { pod: stuck.pod.name_any() };
+        return Some(Step::ReplaceStatefulSet { target: Target::from_object(set), because });
+    }
+    let has_lost_pod = pods.iter().any(|pod| pods::is_lost(pod, now));
+    let revision = status.current_revision.clone()?;
+    (has_lost_pod && !is_needed_for_quorum(stuck, stateful, cluster_view))
+        .then(|| Step::DiscardRevision { revision, stuck_pod: Target::from_object(stuck.pod) })
 }
 
 /// Returns a step that continues a rollout by deleting the next outdated pod.
@@ -133,17 +149,28 @@ pub fn is_rolled_out(set: &StatefulSet) -> bool {
         && set.status.as_ref().is_some_and(|status| status.current_revision == status.update_revision)
 }
 
-/// Returns whether only pods on dead Kubernetes nodes keep the rollout from completing.
+/// Returns whether only pods that are tied to dead Kubernetes nodes keep the rollout from completing.
 ///
 /// There must be at least one such pod. All other pods must be ready and have the latest template.
-pub(super) fn is_rolled_out_except_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Timestamp) -> bool {
+pub(super) fn is_rolled_out_except_lost_pods(
+    set: &StatefulSet,
+    observed: &Observed,
+    desired: i32,
+    now: Timestamp,
+) -> bool {
     let Some(update) = set.status.as_ref().and_then(|status| status.update_revision.as_deref()) else {
         return false;
     };
-    let (lost, others): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pods::is_lost(pod, now));
+    let pods = &observed.pods;
+    // The new template may be what makes a pod unschedulable, so such a pod is ignored only once it is replaced.
+    let ready = pods.iter().filter(|pod| pods::is_ready(pod)).count();
+    let has_replacements = i32::try_from(ready).is_ok_and(|ready| ready >= desired);
+    let (lost, others): (Vec<_>, Vec<_>) = pods
+        .iter()
+        .partition(|pod| pods::is_lost(pod, now) || (has_replacements && observed.is_stranded(pod)));
     is_generation_observed(set)
         && !lost.is_empty()
-        && i32::try_from(pods.len()).ok() == set.spec.replicas
+        && i32::try_from(pods.len()).ok() >= set.spec.replicas
         && others.iter().all(|pod| pods::is_ready(pod) && !is_outdated(pod, update))
 }
 
@@ -304,22 +331,8 @@ pub(super) fn rollout_state(
         (Some(_), _) => Some("the room's Raft membership is changing".to_owned()),
         (None, blocked_by) => blocked_by.clone(),
     };
-    let blocked_by = membership_change.or_else(|| {
-        let why = restart_blocker(stateful, cluster_view, replicas, scale_plan)?;
-        // Kubernetes creates a stuck pod from the template that was current before the loss, and the
-        // StatefulSet cannot be recreated while the abandoned pod exists.
-        let is_stuck =
-            |node: &ClusterNode<'_>| node.is_active() && pods::is_past_ready_deadline(node.pod, now);
-        let lost = scale_plan.abandoned_ordinals.first().filter(|_| cluster_view.nodes.iter().any(is_stuck));
-        let remedy = |ordinal: &i32| {
-            let pod = names::pod(&cluster_view.room, *ordinal);
-            format!(
-                ". If a pod is stuck with an old image that no longer runs, delete the dead Kubernetes node of \
-                 pod {pod}"
-            )
-        };
-        Some(why + &lost.map(remedy).unwrap_or_default())
-    });
+    let blocked_by =
+        membership_change.or_else(|| restart_blocker(stateful, cluster_view, replicas, scale_plan));
     match blocked_by {
         Some(blocked_by) if !is_single_node && !is_stuck => Rollout::Blocked { ordinal, blocked_by },
         _ => Rollout::Next { ordinal },

@@ -200,14 +200,17 @@ fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
     requested_size(template)
 }
 
-/// Returns whether a PVC is in use by the restore Job or by a chat node pod that is not terminating.
+/// Returns whether a PVC is in use by the restore Job or by a chat node pod that is neither terminating
+/// nor stranded.
 ///
 /// Only these PVCs are expanded. Expanding a volume that is not mounted, or is on a dead Kubernetes node,
 /// would never finish.
 pub fn is_claim_in_use(claim: &PersistentVolumeClaim, room: &str, observed: &Observed) -> bool {
     let mounts_claim = |pod: &Arc<Pod>| claim.metadata.name == Some(names::pvc(&pod.name_any()));
     let is_active_node = |pod: &&Arc<Pod>| {
-        names::ordinal(room, &pod.name_any()).is_some() && pod.metadata.deletion_timestamp.is_none()
+        names::ordinal(room, &pod.name_any()).is_some()
+            && pod.metadata.deletion_timestamp.is_none()
+            && !observed.is_stranded(pod)
     };
     let is_restore_target =
         observed.backups.restore.is_some() && claim.name_any() == names::pvc(&names::pod(room, 0));

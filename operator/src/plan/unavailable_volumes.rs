@@ -26,12 +26,20 @@ impl MembershipPlanner<'_> {
     /// Returns `Some(Err(message))` if an administrator must intervene, and `None` if there is nothing to do.
     pub(super) fn unavailable_volume_step(&self) -> Option<Result<Step, String>> {
         let all = self.cluster_view.nodes.iter().filter_map(|node| {
-            let claim = self.unschedulable_pod_claim(node.pod)?;
-            self.resolve_stranded(node, claim, self.observed.volume_hosts.get(&claim.name_any())?)
+            // A pod that has been replaced blocks nothing.
+            let is_abandoned = self.abandoned_ordinals.contains(&node.ordinal);
+            self.resolve_stranded(node).filter(|resolution| resolution.is_ok() || !is_abandoned)
         });
         // Prefer nodes that the operator can fix by itself.
         let (steps, blocked_by): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
         steps.into_iter().chain(blocked_by).next()
+    }
+
+    /// Returns the instructions for a stranded pod that has been replaced, if an administrator must release it.
+    pub(super) fn stranded_pod_warning(&self) -> Option<String> {
+        let mut abandoned =
+            self.abandoned_ordinals.iter().filter_map(|ordinal| self.cluster_view.node(*ordinal));
+        abandoned.find_map(|node| self.resolve_stranded(node)?.err())
     }
 
     /// Returns the PVC of a pod if the pod is unschedulable and the PVC is not being deleted.
@@ -42,12 +50,9 @@ impl MembershipPlanner<'_> {
         claim.metadata.deletion_timestamp.is_none().then_some(claim.as_ref())
     }
 
-    fn resolve_stranded(
-        &self,
-        node: &ClusterNode<'_>,
-        claim: &PersistentVolumeClaim,
-        VolumeHost { name: host, state }: &VolumeHost,
-    ) -> Option<Result<Step, String>> {
+    fn resolve_stranded(&self, node: &ClusterNode<'_>) -> Option<Result<Step, String>> {
+        let claim = self.unschedulable_pod_claim(node.pod)?;
+        let VolumeHost { name: host, state } = self.observed.volume_hosts.get(&claim.name_any())?;
         let (pod, name) = (node.pod.name_any(), claim.name_any());
         let delete_claim = kubectl_command(&self.observed.namespace, &format!("delete pvc {name}"));
         match state {

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 
-use super::{hibernation, rollout};
+use super::{hibernation, membership, rollout};
 use crate::{build, names, observe::Observed, validate::Room};
 
 /// Progress of a pod template change that was caused by an operator upgrade.
@@ -45,8 +45,10 @@ pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     }
     let objects = &observed.objects;
     let is_rolled_out = || {
-        let set = objects.stateful_set.as_ref().map(|set| {
-            rollout::is_rolled_out(set) || rollout::is_rolled_out_except_lost_pods(set, &observed.pods, now)
+        let set = objects.stateful_set.as_ref().zip(room.stateful()).map(|(set, stateful)| {
+            let desired = membership::desired_replicas(room.spec_replicas, stateful.voters(), observed);
+            rollout::is_rolled_out(set)
+                || rollout::is_rolled_out_except_lost_pods(set, observed, desired, now)
         });
         set.or_else(|| objects.deployment.as_ref().map(|deployment| is_deployment_rolled_out(deployment)))
     };

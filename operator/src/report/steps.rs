@@ -96,6 +96,19 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
             event_action: "DeletePod",
             note: format!("deleted stuck pod {}, which had an outdated spec: {because}", target.name),
         },
+        Step::DiscardRevision { revision, stuck_pod } => StepDescription {
+            reason: condition_types::ROLLING,
+            message: format!(
+                "pod {} is being replaced because it is stuck with the old spec",
+                stuck_pod.name
+            ),
+            event_reason: "DeletedStuckPod",
+            event_action: "DeletePod",
+            note: format!(
+                "deleted stuck pod {} and the outdated ControllerRevision {revision}",
+                stuck_pod.name
+            ),
+        },
         Step::RestartNode { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!(

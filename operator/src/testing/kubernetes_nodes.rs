@@ -21,12 +21,13 @@ pub(super) fn kubernetes_node_of(claim: &PersistentVolumeClaim) -> Option<&str> 
 const HOST_COUNT: i32 = 4;
 
 impl Model {
-    /// Chooses the Kubernetes node with the fewest pods as the location of `pod`'s new volume. Pods that
+    /// Chooses the live Kubernetes node with the fewest pods as the location of `pod`'s new volume. Pods that
     /// temporarily replace a lost pod are not counted.
     pub(super) fn choose_host(&self, pod: &str) -> String {
         let ordinal = names::ordinal("lounge", pod).unwrap_or_default();
         let host = |number: i32| format!("host-{}", number % HOST_COUNT);
-        let candidates = (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.is_host_deleted(host));
+        let candidates =
+            (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.hosts_down.contains(host));
         let permanent =
             self.observed.pods.iter().filter(|pod| !pod.labels().contains_key(names::REPLACEMENT_POD_LABEL));
         let permanent: BTreeSet<_> = permanent.map(|pod| names::pvc(&pod.name_any())).collect();
@@ -55,6 +56,12 @@ impl Model {
         self.hosts_down.contains(host) && self.hosts_deleted.contains(host)
     }
 
+    /// Takes a Kubernetes node down, and lets its chat nodes stop reporting.
+    pub(crate) fn fail_host(&mut self, host: &str) {
+        self.hosts_down.insert(host.into());
+        self.step_stateful_kubelets();
+    }
+
     /// Simulates an administrator deleting the Node object of a host that is down. The host's pods are
     /// removed, so that they can be recreated.
     pub(crate) fn delete_host(&mut self, host: &str) {
@@ -76,6 +83,21 @@ impl Model {
         let claims: Vec<_> = pods_on_host.map(|pod| names::pvc(&pod)).collect();
         let claims: Vec<_> = claims.iter().map(String::as_str).collect();
         self.cluster.keeps_quorum_without(&claims, &self.running_nodes())
+    }
+
+    /// Returns the Kubernetes nodes without which a majority of each shard's voters still have their volumes.
+    /// The chat nodes do not have to be running.
+    pub(crate) fn dispensable_hosts(&self) -> Vec<String> {
+        let keeps_majority = |host: &String| {
+            let claims = self.observed.claims.iter().filter(|claim| kubernetes_node_of(claim) != Some(host));
+            let disks: Vec<_> =
+                claims.filter_map(|claim| self.cluster.disks.get(&claim.name_any())).collect();
+            self.cluster.groups.iter().all(|group| {
+                2 * disks.iter().filter(|disk| group.voters.contains(&disk.member)).count()
+                    > group.voters.len()
+            })
+        };
+        (0..HOST_COUNT).map(|number| format!("host-{number}")).filter(keeps_majority).collect()
     }
 
     /// Brings all Kubernetes nodes up again.

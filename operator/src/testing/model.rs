@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use contract::feature_level;
+use contract::{feature_level, log_archive::ArchiverStatus};
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
@@ -70,6 +70,8 @@ pub(crate) struct Model {
     pub store_data: (Option<&'static str>, u64),
     /// The feature level (log format version) that the chat nodes report.
     pub feature_level: u16,
+    /// The log archiver's report that every chat node includes in its status.
+    pub archiver_report: Option<Box<ArchiverStatus>>,
     /// The simulated Raft cluster of a stateful room.
     pub cluster: RaftCluster,
     /// Kubernetes nodes that are down.
@@ -119,6 +121,7 @@ impl Model {
             store_error: None,
             store_data: (Some("0000000a"), 100),
             feature_level: feature_level::MAX_SUPPORTED,
+            archiver_report: None,
             cluster,
             hosts_down: BTreeSet::new(),
             hosts_deleted: BTreeSet::new(),
@@ -208,6 +211,11 @@ impl Model {
     /// it has loaded. A newly started node loads the revision from the ConfigMap.
     fn observe_with_config_revisions(&mut self) -> Observed {
         let mut observed = self.observed.clone();
+        for view in observed.nodes.values_mut() {
+            if let crate::nodes::NodeView::Reported(status) = view {
+                status.archiver.clone_from(&self.archiver_report);
+            }
+        }
         let Some(loaded) = &mut self.config_revisions else { return observed };
         let config = self.observed.objects.config_map.as_deref().and_then(crate::build::read_config);
         let current = config.and_then(|config| config.revision).unwrap_or_default();
@@ -390,6 +398,10 @@ impl Model {
     fn apply_step(&mut self, step: Step, outcome: &mut Outcome) {
         match &step {
             Step::DeleteStuckPod { target, .. } => self.delete_stuck_pod(target),
+            Step::DiscardRevision { revision, stuck_pod } => {
+                self.revisions.remove(revision);
+                self.delete_stuck_pod(stuck_pod);
+            }
             Step::Bootstrap { pod, uid, member } => {
                 if let Err(message) = self.bootstrap_cluster(pod, uid, member) {
                     outcome.rejected_request = Some(Rejection { object: pod.clone(), message });

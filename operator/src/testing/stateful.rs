@@ -60,10 +60,11 @@ impl Model {
         format!("{}{}{:?}", json!([pods, status]), self.observed.claims.len(), self.observed.nodes)
     }
 
-    /// Removes terminating pods, except those whose Kubernetes node is down.
+    /// Removes terminating pods, except those that were scheduled to a Kubernetes node that is now down.
     fn remove_terminating_pods(&mut self) {
         for pod in self.observed.pods.clone() {
-            if pod.metadata.deletion_timestamp.is_some() && !self.is_host_down(&pod) {
+            let is_stuck = self.is_host_down(&pod) && pods::unschedulable_since(&pod).is_none();
+            if pod.metadata.deletion_timestamp.is_some() && !is_stuck {
                 self.remove_pod(&pod);
             }
         }
@@ -98,7 +99,9 @@ impl Model {
         let is_stopping = replicas == 0 && !self.observed.pods.is_empty();
         let complete = count(&|pod| updated(pod) && pods::is_ready(pod)) == replicas && !is_stopping;
         let before = set.status.as_ref().and_then(|status| status.current_revision.clone());
-        let current = before.filter(|_| !complete).unwrap_or_else(|| revision.to_owned());
+        let current = before
+            .filter(|before| !complete && self.revisions.contains_key(before))
+            .unwrap_or_else(|| revision.to_owned());
         let status = StatefulSetStatus {
             observed_generation: set.metadata.generation,
             update_revision: Some(revision.into()),
@@ -232,7 +235,7 @@ impl Model {
         (name.clone(), RunningNode { claim: names::pvc(&name), host: self.host_of_pod(&name) })
     }
 
-    fn step_stateful_kubelets(&mut self) {
+    pub(super) fn step_stateful_kubelets(&mut self) {
         let running = self.running_nodes();
         for (name, RunningNode { claim, .. }) in &running {
             let pod = self.observed.pods.iter().find(|pod| pod.name_any() == *name).and_then(|pod| pod.uid());

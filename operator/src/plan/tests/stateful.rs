@@ -65,3 +65,34 @@ fn reason<'a>(model: &'a Model, type_: &str) -> Option<&'a str> {
 fn message<'a>(model: &'a Model, type_: &str) -> &'a str {
     find(&model.status().conditions, type_).map_or("", |condition| condition.message.as_str())
 }
+
+/// Lets the room settle, and lets the operator's timeouts expire, until the room reports `RolledOut`.
+#[track_caller]
+fn settle_until_rolled_out(model: &mut Model) {
+    for _ in 0..10 {
+        model.settle();
+        if reason(model, condition_types::ROLLED_OUT) == Some(condition_types::COMPLETE) {
+            return;
+        }
+        model.now += SignedDuration::from_secs(75);
+    }
+    let rows: Vec<_> = model.status().nodes.iter().map(|row| (&row.pod, &row.reason)).collect();
+    panic!("{}; members: {:?}; pods: {rows:?}", message(model, condition_types::ROLLED_OUT), members(model));
+}
+
+/// Changes the operator's default image, and asserts that every desired chat node serves with the new image.
+#[track_caller]
+fn assert_finishes_rollout(model: &mut Model) {
+    const IMAGE: &str = "chat-node:new";
+    model.edit(|spec| spec.node.image = None);
+    model.reconcile();
+    model.defaults.node_image = Some(IMAGE.into());
+    settle_until_rolled_out(model);
+    let ready = model.live_pods().filter(|pod| crate::pods::is_ready(pod));
+    let images: Vec<_> = ready.map(|pod| pod.spec.as_ref().unwrap().containers[0].image.as_deref()).collect();
+    let desired = usize::try_from(model.room.spec.replicas.unwrap()).unwrap();
+    assert_eq!(images, vec![Some(IMAGE); desired]);
+    assert_eq!(members(model).len(), desired);
+    let room = crate::validate::validate(&model.room, &model.observed, &model.defaults).unwrap();
+    assert!(!crate::plan::upgrade::is_pending(&room, &model.observed, model.now), "other rooms must wait");
+}

@@ -33,7 +33,9 @@ fn bootstrap_is_recorded_before_it_is_requested() {
 #[test]
 fn bootstrap_waits_for_unreachable_nodes() {
     let mut model = Model::new(stateful_room(3, 1));
-    model.hosts_down = ["host-2".to_owned()].into();
+    model.reconcile();
+    model.step_kubernetes();
+    model.fail_host("host-2");
     for _ in 0..5 {
         model.reconcile();
         model.step_kubernetes();
@@ -157,4 +159,18 @@ fn rejected_request_is_reported() {
         text.contains("lounge-0 did not accept a request from the operator: this is another member"),
         "{text}"
     );
+}
+
+#[test]
+fn new_room_is_reconciling_until_it_has_all_voters() {
+    let mut model = started(3);
+    // Real nodes serve clients while they are still learners.
+    for view in model.observed.nodes.values_mut() {
+        let NodeView::Reported(status) = view else { panic!("a node is silent") };
+        let group = &mut status.cluster.as_mut().unwrap().groups[1];
+        group.learners = group.voters.split_off(1);
+    }
+    model.reconcile();
+    assert_eq!(reason(&model, condition_types::READY), Some(condition_types::SERVING));
+    assert_eq!(message(&model, condition_types::RECONCILING), "shard 1 has 1 of 3 voters");
 }

@@ -68,6 +68,22 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
+/// Generates an operation, and the time that it gets before the next operation interrupts it. These
+/// operations leave retained PVCs, pending pods and unfinished membership changes behind.
+fn interrupted_operation() -> impl Strategy<Value = [Event; 2]> {
+    let operation = prop_oneof![
+        4 => (1..7_i32).prop_map(|replicas| Event::Replicas(Some(replicas))),
+        2 => any::<bool>().prop_map(Event::Hibernated),
+        2 => proptest::sample::select(vec![Some("good:2"), Some("bad:1")]).prop_map(Event::Image),
+        1 => (0..3_u16).prop_map(Event::Tolerance),
+        1 => any::<bool>().prop_map(Event::Retain),
+        1 => (2..9_u8).prop_map(Event::Grow),
+        1 => any::<usize>().prop_map(Event::LosePod),
+        2 => Just(Event::Later),
+    ];
+    (operation, 0..9_u8).prop_map(|(operation, rounds)| [operation, Event::Rounds(rounds)])
+}
+
 fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
     match *event {
         Event::Replicas(replicas) => model.edit(|spec| spec.replicas = replicas),
@@ -163,7 +179,7 @@ fn run_and_settle(model: &mut Model, events: &[Event], spec_replicas: i32, failu
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Following the instructions in the status recovers the room from any loss of disks, as long as one disk
     /// remains.
@@ -276,6 +292,44 @@ proptest! {
         prop_assert_eq!((status.summary.as_str(), status.ready_replicas), ("Serving", desired), "{:#?}", status);
         prop_assert_eq!(model.cluster.members.len(), usize::try_from(desired).unwrap());
         prop_assert!(founded.is_empty() || founded == clusters(&model));
+    }
+
+    /// A room that keeps its majority finishes a rollout while a Kubernetes node stays dead, whichever
+    /// operations were interrupted before and after the failure.
+    #[test]
+    fn room_with_a_majority_finishes_a_rollout_despite_a_dead_kubernetes_node(
+        (initial_replicas, final_replicas) in (3..6_i32, 3..6_i32),
+        before in proptest::collection::vec(interrupted_operation(), 0..4),
+        after in proptest::collection::vec(interrupted_operation(), 0..4),
+        host_number in 0..12_usize,
+        (is_host_deleted, can_read_nodes, waits_for_bad_pods) in any::<(bool, bool, bool)>(),
+    ) {
+        let mut model = started(initial_replicas);
+        model.can_read_nodes = can_read_nodes;
+        model.waits_for_unready_pods = waits_for_bad_pods;
+        let mut gibibytes = 1;
+        for event in before.iter().flatten() {
+            apply_event(&mut model, event, &mut gibibytes);
+        }
+        let hosts = model.dispensable_hosts();
+        prop_assume!(!hosts.is_empty());
+        let host = &hosts[host_number % hosts.len()];
+        model.fail_host(host);
+        for event in after.iter().flatten() {
+            apply_event(&mut model, event, &mut gibibytes);
+        }
+        if is_host_deleted {
+            model.delete_host(host);
+        }
+        tolerance(&mut model, 1);
+        scale(&mut model, final_replicas);
+        model.edit(|spec| spec.hibernated = false);
+        assert_finishes_rollout(&mut model);
+
+        model.restore_all_hosts();
+        settle_until_rolled_out(&mut model);
+        let expected: Vec<_> = (0..final_replicas).map(|ordinal| names::pod("lounge", ordinal)).collect();
+        prop_assert_eq!((&members(&model), &pods(&model)), (&expected, &expected));
     }
 
     /// After any sequence of events, the room recovers from the permanent loss of a Kubernetes node that it

@@ -89,7 +89,7 @@ fn unschedulable_node_is_replaced() {
     model.settle();
     assert_eq!(members(&model), ["lounge-0", "lounge-2", "lounge-3"]);
     assert_eq!(reason(&model, condition_types::READY), Some(condition_types::SERVING));
-    let text = message(&model, condition_types::RECONCILING);
+    let text = message(&model, condition_types::READY);
     assert!(text.contains("host-1, which is gone") && text.contains("delete pvc data-lounge-1"), "{text}");
     assert_eq!(model.observed.claims.len(), 4, "retained");
 }
@@ -124,7 +124,7 @@ fn missing_permission_for_kubernetes_nodes_is_reported() {
     model.now += SignedDuration::from_secs(61);
     model.settle();
     assert_eq!(members(&model), ["lounge-0", "lounge-2", "lounge-3"]);
-    let text = message(&model, condition_types::RECONCILING);
+    let text = message(&model, condition_types::READY);
     assert!(text.contains("no permission to read") && text.contains("delete pvc data-lounge-1"), "{text}");
     assert_eq!(model.observed.claims.len(), 4);
 }
@@ -241,4 +241,62 @@ fn volume_on_a_dead_kubernetes_node_does_not_block_expansion() {
     model.restore_all_hosts();
     model.settle();
     assert_eq!(sizes(&model), ["2Gi"; 4]);
+}
+
+#[test]
+fn dead_kubernetes_node_is_reported_as_soon_as_its_pod_is_evicted() {
+    let mut model = started(3);
+    model.fail_host("host-1");
+    model.reconcile();
+    assert_eq!(reason(&model, condition_types::READY), Some(condition_types::NODE_LOST));
+    let row = &model.status().nodes[1];
+    assert!(json!(row.state) == "Unknown" && row.reason.contains("Kubernetes node"), "{row:?}");
+}
+
+#[test]
+fn retained_volume_on_a_dead_kubernetes_node_blocks_no_rollout_or_expansion() {
+    let mut model = started(4);
+    scale(&mut model, 3);
+    model.settle();
+    model.fail_host("host-3");
+    scale(&mut model, 4);
+    assert_finishes_rollout(&mut model);
+    assert!(message(&model, condition_types::READY).contains("kubectl delete node host-3"));
+
+    set_volume_size(&mut model, "2Gi");
+    model.settle();
+    let claims = model.observed.claims.iter();
+    let sizes: Vec<_> = claims.map(|claim| &crate::plan::storage::requested_size(claim).unwrap().0).collect();
+    assert_eq!(
+        sizes,
+        ["2Gi", "2Gi", "2Gi", "1Gi", "2Gi"],
+        "an unmounted volume would never finish expanding"
+    );
+}
+
+#[test]
+fn surplus_pod_on_a_dead_kubernetes_node_blocks_no_rollout() {
+    let mut model = started(4);
+    scale(&mut model, 3);
+    model.fail_host("host-3");
+    assert_finishes_rollout(&mut model);
+}
+
+#[test]
+fn pod_with_a_broken_previous_template_is_updated_despite_a_dead_kubernetes_node() {
+    let mut model = started(4);
+    // A template that changes during hibernation becomes the StatefulSet's current revision without a rollout.
+    model.edit(|spec| (spec.hibernated, spec.node.image) = (true, Some("bad:1".into())));
+    model.settle();
+    model.edit(|spec| spec.hibernated = false);
+    model.settle();
+    model.edit(|spec| spec.node.image = Some("good:2".into()));
+    let has_quorum = (0..50).any(|_| {
+        model.reconcile();
+        model.step_kubernetes();
+        model.cluster.all_shards_have_leaders()
+    });
+    assert!(has_quorum);
+    model.fail_host("host-3");
+    assert_finishes_rollout(&mut model);
 }

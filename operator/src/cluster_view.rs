@@ -229,9 +229,8 @@ impl<'a> ClusterView<'a> {
         }
         self.groups.values().find_map(|group| {
             let name = shard_name(group.shard);
-            let (voters, desired) = (group.voters.len(), self.expected_voters(stateful));
-            if voters < desired {
-                return Some(format!("{name} has {voters} of {desired} voters"));
+            if let Some(shortage) = self.describe_voter_shortage(group, stateful) {
+                return Some(shortage);
             }
             if let Some(id) = self.voter_without_history(group) {
                 return Some(format!("node {} has not copied the history of {name} yet", self.name_of(id)));
@@ -239,6 +238,20 @@ impl<'a> ClusterView<'a> {
             let behind = group.voters.iter().find(|id| is_checked(id) && !self.is_caught_up(group, id))?;
             Some(format!("node {} has not caught up with {name} yet", self.name_of(behind)))
         })
+    }
+
+    /// Describes a shard that lacks voters although the room has enough members, or returns `None` if there
+    /// is no such shard. A new member serves clients before it is promoted to a voter.
+    pub fn describe_pending_promotion(&self, stateful: &Stateful) -> Option<String> {
+        if self.members().len() < self.expected_voters(stateful) {
+            return None;
+        }
+        self.groups.values().find_map(|group| self.describe_voter_shortage(group, stateful))
+    }
+
+    fn describe_voter_shortage(&self, group: &RaftGroup, stateful: &Stateful) -> Option<String> {
+        let (voters, desired) = (group.voters.len(), self.expected_voters(stateful));
+        (voters < desired).then(|| format!("{} has {voters} of {desired} voters", shard_name(group.shard)))
     }
 
     /// Returns the number of voters that each shard should have: `2f + 1` to tolerate `f` failures.

@@ -111,6 +111,18 @@ pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
     lost_at(pod).is_some_and(|at| at <= now)
 }
 
+/// Returns whether a terminating pod cannot be stopped because its Kubernetes node is not responding.
+///
+/// Unlike [`is_lost`], this does not wait for the grace period, so it is suitable only for reporting. When a
+/// Kubernetes node becomes `NotReady`, its pods lose `Ready` but retain `ContainersReady`. A live kubelet
+/// causes that combination only for a readiness gate.
+pub fn is_stuck_terminating(pod: &Pod, now: Timestamp) -> bool {
+    let awaits_gate = condition(pod, "Ready")
+        .is_some_and(|ready| ready.reason.as_deref() == Some("ReadinessGatesNotReady"));
+    let is_host_down = !is_ready(pod) && !is_starting(pod) && !awaits_gate;
+    is_lost(pod, now) || (pod.metadata.deletion_timestamp.is_some() && is_host_down)
+}
+
 /// Returns the time at which to replace a pod that is stuck terminating or unschedulable, or `None` if the
 /// pod is neither.
 ///

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DataLoss, LastBackup, RestoreResult, RoomData, ScalingDecision};
+use super::{ArchiveGap, DataLoss, LastBackup, RestoreResult, RoomData, ScalingDecision};
 
 /// Observed state of the chat service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -122,6 +122,10 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_deadline: Option<Time>,
 
+    /// Latest gap in the log archive since `spec.backup.archive` was set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_archive_gap: Option<ArchiveGap>,
+
     /// Outcome of restoring the backup that `spec.restore` requests. A room is restored at most once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreResult>,
@@ -138,12 +142,13 @@ pub struct ChatRoomStatus {
     /// Conditions of the room.
     ///
     /// Ready and RolledOut are always present. StoreReachable is present in stateless rooms,
-    /// BackedUp with `spec.backup`, and Restored with `spec.restore`. Hibernated is present with
-    /// `spec.hibernated`, and replaces Ready once it is true.
+    /// BackedUp with `spec.backup`, Archived with `spec.backup.archive`, and Restored with `spec.restore`.
+    /// Hibernated is present with `spec.hibernated`, and replaces Ready once it is true.
     ///
     /// These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
     /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
-    /// DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
+    /// CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted
+    /// and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

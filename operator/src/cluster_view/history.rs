@@ -125,26 +125,57 @@ impl<'a> ClusterView<'a> {
         leaving: &[&Member],
         stateful: &Stateful,
     ) -> Option<String> {
+        let placement = self.planned_placement(leaving, stateful);
+        let shards_of = |member: &Member| {
+            let own = placement.iter().filter(|(_, voters)| voters.contains(&member.id));
+            own.map(|(group, _)| group.shard).collect()
+        };
+        let size = self.required_volume_size(stateful, shards_of)?;
+        Some(format!(
+            "the history does not fit on {} nodes: set spec.mode.stateful.storage.size to at least {size}, or keep more nodes",
+            self.members().len() - leaving.len()
+        ))
+    }
+
+    /// Returns whether the history has yet to reach the members that should store it.
+    ///
+    /// The nodes report a copy only while it runs, so this also covers the time before and between copies.
+    /// Returns `false` while members are missing, because the final placement is unknown then.
+    pub fn is_history_move_pending(&self, stateful: &Stateful) -> bool {
+        if !stateful.splits_history {
+            return self
+                .history_reports()
+                .any(|(_, stored)| !stored.shards_with(HistoryExtent::Newest).is_empty());
+        }
+        let is_split = self.history_reports().any(|(_, stored)| stored.is_split);
+        let is_membership_complete = self.members().len() >= usize::from(stateful.voters())
+            && self.members().iter().all(|member| self.is_alive(member));
+        if !is_split || !is_membership_complete || !self.all_shards_have_leader(stateful) {
+            return false;
+        }
+        let placement = self.planned_placement(&[], stateful);
+        placement.iter().any(|(group, planned)| *planned != group.voters.iter().collect::<BTreeSet<_>>())
+    }
+
+    /// Returns each channel shard's Raft group with the IDs of the voters that the nodes will choose for it
+    /// after `leaving` are removed.
+    fn planned_placement(
+        &self,
+        leaving: &[&Member],
+        stateful: &Stateful,
+    ) -> Vec<(&'a RaftGroup, BTreeSet<&'a String>)> {
         let staying = self.members().iter().filter(|member| !leaving.contains(member));
         let candidates: BTreeMap<_, _> = staying
             .map(|member| {
                 (&member.id, Candidate { host: &member.host, zone: &member.zone, is_available: true })
             })
             .collect();
-        let groups = || self.groups.values().filter(|group| group.shard != DIRECTORY_SHARD);
+        let groups = || self.groups.values().copied().filter(|group| group.shard != DIRECTORY_SHARD);
         let current_voters: Vec<_> = groups().map(|group| group.voters.iter().collect()).collect();
         let planned_voters = even_placement::target_voters(&current_voters, &candidates, |members| {
             members.min(stateful.voters().into())
         });
-        let shards_of = |member: &Member| {
-            let own = groups().zip(&planned_voters).filter(|(_, voters)| voters.contains(&member.id));
-            own.map(|(group, _)| group.shard).collect()
-        };
-        let size = self.required_volume_size(stateful, shards_of)?;
-        Some(format!(
-            "the history does not fit on {} nodes: set spec.mode.stateful.storage.size to at least {size}, or keep more nodes",
-            candidates.len()
-        ))
+        groups().zip(planned_voters).collect()
     }
 
     /// Returns the volume size needed to store the message history, as a Kubernetes quantity. Returns `None`

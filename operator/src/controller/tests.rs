@@ -319,7 +319,10 @@ async fn backup_job_rejected_by_a_quota_is_reported() {
         let last = json!({"name": "1.tar.gz", "takenAt": ago(70), "bytes": 9, "job": "first"});
         server.edit_room(|room| room["status"]["lastBackup"] = last);
         let message = "Error creating job: exceeded quota: q";
-        let event = json!({"metadata": {}, "involvedObject": {}, "message": message, "lastTimestamp": ago(event_age)});
+        let event = json!({
+            "metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": message,
+            "lastTimestamp": ago(event_age),
+        });
         server.store().objects.insert("events/refusal".into(), event);
         server.reconcile().await.unwrap();
         let text = format_condition(&server.status(), BACKED_UP);
@@ -396,4 +399,34 @@ async fn sign_in_warning_stays_if_the_config_map_is_rejected() {
     });
     server.reconcile().await.unwrap();
     assert!(format_condition(&server.status(), "SignInUnrestricted").starts_with("True"));
+}
+
+#[tokio::test]
+async fn pod_creation_error_is_reported_only_while_it_applies() {
+    let server = ApiServer::with_room(&room(json!({"replicas": 3, "mode": stateful()})));
+    server.reconcile().await.unwrap();
+    let events = [
+        (1, "FailedCreate", "create Pod lounge-3 in StatefulSet lounge failed error: quota", false),
+        (2, "FailedCreate", "create Pod lounge-1 in StatefulSet lounge failed error: quota", true),
+        (
+            2,
+            "SuccessfulCreate",
+            "create Claim data-lounge-1 Pod lounge-1 in StatefulSet lounge success",
+            true,
+        ),
+        (3, "SuccessfulCreate", "create Pod lounge-0 in StatefulSet lounge successful", true),
+        (4, "SuccessfulCreate", "Create Pod lounge-1 in StatefulSet lounge successful", false),
+        (5, "FailedCreate", "Create Pod lounge-1 in StatefulSet lounge failed error: policy", true),
+    ];
+    for (second, reason, message, is_refused) in events {
+        let event = json!({
+            "metadata": {}, "involvedObject": {}, "reason": reason, "message": message,
+            "lastTimestamp": Timestamp::from_second(second).unwrap().to_string(),
+        });
+        server.store().objects.insert(format!("events/{reason}-{second}"), event);
+        server.edit(NODES, |set| set["status"] = json!({"replicas": 0}));
+        server.reconcile().await.unwrap();
+        let ready = format_condition(&server.status(), READY);
+        assert_eq!(ready.starts_with("False PodsRefused"), is_refused, "after {message}: {ready}");
+    }
 }

@@ -148,6 +148,15 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
         return Ok(Action::await_change());
     }
     let Some(job) = current else {
+        if status.is_some_and(|status| status.summary == status::RUNNING) {
+            // The Job may have failed and expired while no operator was running.
+            let message = format!(
+                "Job {job_name} was deleted before the experiment finished. To run the experiment again, \
+                 recreate the ChatExperiment or change its spec"
+            );
+            cluster.report_phase(experiment, Phase::Failed(message)).await?;
+            return Ok(Action::await_change());
+        }
         let reported = match cluster.start(experiment, context).await {
             Ok(()) => Phase::Starting(format!("waiting for the pod of Job {job_name} to start")),
             // The cause may be a quota or an admission policy. Both can change, so keep retrying.
@@ -296,5 +305,34 @@ fn to_start_error(kind: &str, name: &str, error: kube::Error) -> StartError {
     match rejection_message(&error) {
         Some(why) => StartError::Rejected(format!("{kind} {name} was rejected: {why}")),
         None => StartError::Other(Error::write(kind, name, error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::ApiServer;
+
+    #[tokio::test]
+    async fn experiment_whose_job_was_deleted_does_not_start_again() {
+        const KEY: &str = "chatexperiments/rush";
+        for (before, after) in [("Running", "Failed"), ("Failed", "Failed"), ("Complete", "Complete")] {
+            let experiment = json!({
+                "metadata": {"name": "rush", "namespace": "default", "uid": "rush-uid", "generation": 1},
+                "spec": {"load": {"stages": []}, "arms": []},
+                "status": {"observedGeneration": 1, "summary": before},
+            });
+            let server = ApiServer::default();
+            server.store().objects.insert(KEY.into(), experiment.clone());
+            let context = Context {
+                room_context: server.start_operator().await.context,
+                runner: RunnerConfig { image: "operator:1".into(), role: "runner".into() },
+                has_cluster_role: false,
+            };
+            reconcile_stored(Arc::new(serde_json::from_value(experiment).unwrap()), &context).await.unwrap();
+            assert_eq!(server.get(KEY).unwrap()["status"]["summary"], after);
+        }
     }
 }

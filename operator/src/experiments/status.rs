@@ -18,7 +18,7 @@ use crate::{
 /// Condition type and status summary of an experiment that has finished successfully.
 const COMPLETE: &str = "Complete";
 const FAILED: &str = "Failed";
-const RUNNING: &str = "Running";
+pub(super) const RUNNING: &str = "Running";
 pub(super) const STARTING: &str = "Starting";
 
 /// Lifecycle phase of an experiment. Each variant holds the message shown in the status.

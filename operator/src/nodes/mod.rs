@@ -17,6 +17,7 @@ use std::{
 
 use autoscaler::{Load, REBALANCE_INTERVAL};
 use contract::{
+    duration::Span,
     ports,
     status::{NodeState, NodeStatus},
 };
@@ -29,7 +30,7 @@ use tokio::{sync::mpsc, task::AbortHandle};
 
 use crate::{
     counters::is_significant_change,
-    names,
+    log_archive, names,
     node_tls::MasterKey,
     observe::{StoredRoom, room_of},
 };
@@ -102,9 +103,19 @@ struct MonitoredNode {
     seen_since_relist: bool,
     /// Whether the node's pod is terminating.
     is_terminating: bool,
+    /// The room's `spec.backup.archive.maxLag`. A lag that crosses this limit triggers a reconcile.
+    max_archive_lag: Option<Span>,
 }
 
 impl MonitoredNode {
+    /// Returns whether `view` shows that the room's log archive is current.
+    fn is_archive_current(&self, view: &NodeView) -> bool {
+        let report = log_archive::report_of(view);
+        report
+            .zip(self.max_archive_lag)
+            .is_some_and(|(report, max_lag)| log_archive::is_current(report, max_lag))
+    }
+
     /// Returns whether the pod is terminating and its chat node no longer responds.
     ///
     /// Such a node serves no clients. If its Kubernetes node is powered off, the pod stays in this state
@@ -131,6 +142,28 @@ impl NodeMonitor {
             Some(monitored_node) => monitored_node.view.clone(),
             None => NodeView::Unreachable("its pod is not running".into()),
         }
+    }
+
+    /// Sets the archive lag at which the chat nodes in `pods` trigger a reconcile.
+    pub fn set_max_archive_lag(&self, pods: &[Arc<Pod>], max_lag: Option<Span>) {
+        let mut nodes = self.lock();
+        for uid in pods.iter().filter_map(|pod| pod.metadata.uid.as_ref()) {
+            if let Some(monitored_node) = nodes.get_mut(uid) {
+                monitored_node.max_archive_lag = max_lag;
+            }
+        }
+    }
+
+    /// Returns the lag of each room's log archive in seconds. Rooms whose lag is unknown are omitted.
+    pub fn archive_lags_by_room(&self) -> HashMap<ObjectRef<StoredRoom>, u64> {
+        let mut lags = HashMap::new();
+        for MonitoredNode { room, view, .. } in self.lock().values() {
+            if let Some(lag) = log_archive::report_of(view).and_then(log_archive::known_lag_seconds) {
+                let lowest = lags.entry(room.clone()).or_insert(lag);
+                *lowest = lag.min(*lowest);
+            }
+        }
+        lags
     }
 
     /// Returns the number of monitored nodes.
@@ -198,6 +231,7 @@ impl NodeMonitor {
                     task: task.abort_handle(),
                     seen_since_relist: true,
                     is_terminating,
+                    max_archive_lag: None,
                 };
                 nodes.insert(uid, monitored_node);
             }
@@ -222,7 +256,9 @@ impl NodeMonitor {
         if old_clients.abs_diff(new_clients) > tolerance {
             monitored_node.clients_changed_at = Instant::now();
         }
-        if needs_reconcile(&monitored_node.last_reconciled_view, &view) {
+        let has_crossed_max_lag = monitored_node.is_archive_current(&monitored_node.view)
+            != monitored_node.is_archive_current(&view);
+        if has_crossed_max_lag || needs_reconcile(&monitored_node.last_reconciled_view, &view) {
             let _ = self.triggers.try_send(monitored_node.room.clone());
             monitored_node.last_reconciled_view = view.clone();
         }
@@ -380,9 +416,12 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         durability_caveat,
         history,
         damaged_history,
+        is_history_unverified,
+        certificate_expiry,
         pending_deletions,
         managed_accounts,
         hook_problems,
+        archiver,
         shards: _,
         draining_remaining: _,
         cluster,
@@ -395,7 +434,8 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         is_overrun,
         (settings_revision, config_revision, feature_level, data_id),
         (durability, durability_caveat),
-        (damaged_history, hook_problems),
+        archiver.as_ref().map(|report| (report.phase, report.problem.is_some(), &report.last_gap)),
+        (damaged_history, is_history_unverified, certificate_expiry, hook_problems),
         (pending_deletions, managed_accounts, history.map(contract::history_size::HistorySize::rounded)),
         cluster.clone().map(|mut cluster| {
             cluster.history.iter_mut().for_each(|history| history.round_sizes());
@@ -523,6 +563,28 @@ mod tests {
         assert_eq!(node_monitor.connections_by_room(), [(room, 100)].into());
         node_monitor.update("two", NodeView::Unreachable("x".into()));
         assert_eq!(node_monitor.connections_by_room(), BTreeMap::new());
+    }
+
+    #[tokio::test]
+    async fn archive_lag_is_always_current_but_triggers_a_reconcile_only_at_its_limit() {
+        let (node_monitor, mut triggers) = NodeMonitor::new(MasterKey::new([7; 32]));
+        node_monitor.handle_pod_event(&watcher::Event::Apply(running_pod("one")));
+        node_monitor.set_max_archive_lag(&[running_pod("one").into()], Some(Span::from_secs(30)));
+        for (lag, is_trigger) in [
+            (Some(0), true),
+            (Some(30), false),
+            (Some(31), true),
+            (Some(32), false),
+            (Some(2), true),
+            (None, true),
+        ] {
+            let report = lag.map(|lag| json!({"phase": "archiving", "lagSeconds": lag}));
+            let archiver = serde_json::from_value(json!(report)).unwrap();
+            let status = NodeStatus { archiver, ..testing::serving_node() };
+            node_monitor.update("one", NodeView::Reported(status.into()));
+            assert_eq!(triggers.try_recv().is_ok(), is_trigger, "{lag:?}");
+            assert_eq!(node_monitor.archive_lags_by_room().into_values().next(), lag);
+        }
     }
 
     #[tokio::test]

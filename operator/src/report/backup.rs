@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition, truncate_with_ellipsis},
-    failed_writes, nodes, other_backups,
+    failed_writes, log_archive, nodes, other_backups,
 };
 use crate::{
     api::{ChatRoom, LastBackup, Mode, OtherBackup, RestoreResult},
@@ -26,7 +26,7 @@ use crate::{
 
 /// Time that a pod is given to pull its image and mount its volumes. A pod that is still waiting for volumes
 /// after this time is reported as stuck.
-const POD_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+pub(super) const POD_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// Maximum time by which a backup's timestamp may lie in the future. A later timestamp is not trusted,
 /// because it would hide newer backups.
 const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
@@ -101,8 +101,14 @@ pub(super) fn backed_up_condition(
     let spec = chat_room.spec.backup.as_ref()?;
     let last = last_successful_backup(chat_room, observed, now);
     let cron = Cron::parse(&spec.schedule, &spec.time_zone);
-    let failure = schedule_failure(chat_room, &cron, observed, outcome, now)
-        .or_else(|| job_failure(chat_room, observed, now));
+    let job_failure =
+        job_failure(chat_room, observed, now).or_else(|| unresolved_job_failure(chat_room, last.as_ref()));
+    let failure = match (schedule_failure(chat_room, &cron, observed, outcome, now), job_failure) {
+        (Some(schedule), Some(job)) => {
+            Some(ReasonAndMessage::new(&schedule.reason, format!("{}; {}", schedule.message, job.message)))
+        }
+        (schedule, job) => schedule.or(job),
+    };
     let conditions = chat_room.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let failed =
         condition_types::find(conditions, condition_types::BACKED_UP).filter(|old| old.status == "False");
@@ -229,17 +235,33 @@ fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Opt
     })
 }
 
+/// Returns the previously reported failure of a backup Job, unless a backup has succeeded since. The Job, its
+/// pod or its events may have been deleted.
+fn unresolved_job_failure(chat_room: &ChatRoom, last: Option<&LastBackup>) -> Option<ReasonAndMessage> {
+    let previous = chat_room.status.as_ref()?.last_backup.as_ref();
+    if previous.map(|backup| &backup.taken_at) != last.map(|backup| &backup.taken_at) {
+        return None;
+    }
+    Some(ReasonAndMessage::new(condition_types::BACKUP_FAILED, reported_job_failure(chat_room)?))
+}
+
+/// Extracts `Job NAME: CAUSE` from the previous message of the `BackedUp` condition.
+fn reported_job_failure(chat_room: &ChatRoom) -> Option<&str> {
+    let old = condition_types::find(&chat_room.status.as_ref()?.conditions, condition_types::BACKED_UP)?;
+    let (failures, _last_backup) = old
+        .message
+        .split_once("; the last good backup is ")
+        .or_else(|| old.message.split_once("; there is no backup yet"))?;
+    let start = if failures.starts_with("Job ") { 0 } else { failures.find("; Job ")? + "; ".len() };
+    Some(&failures[start..])
+}
+
 /// Returns the last error of a backup Job that has timed out.
 ///
 /// Kubernetes deletes the Job's pod on timeout, so the error is recovered from the previous message of the
 /// `BackedUp` condition.
 fn error_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
-    let old = condition_types::find(&chat_room.status.as_ref()?.conditions, condition_types::BACKED_UP)?;
-    let (cause, _last_backup) =
-        old.message.strip_prefix(&format!("Job {}: ", run.job.name_any())).and_then(|rest| {
-            rest.split_once("; the last good backup is ")
-                .or_else(|| rest.split_once("; there is no backup yet"))
-        })?;
+    let cause = reported_job_failure(chat_room)?.strip_prefix(&format!("Job {}: ", run.job.name_any()))?;
     let timeout = if cause.contains("spec.backup.timeout") {
         ""
     } else {
@@ -251,7 +273,7 @@ fn error_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
 /// Describes a running or failed restore that the room's chat nodes are waiting for.
 pub(super) fn restore_progress(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
     let run = observed.backups.restore.as_ref();
-    let lost = run.and_then(|run| run.pods.iter().find(|pod| pods::is_lost(pod, now)));
+    let lost = run.and_then(|run| run.pods.iter().find(|pod| pods::is_stuck_terminating(pod, now)));
     let current = run.filter(|run| run.job.metadata.deletion_timestamp.is_none());
     let lost =
         lost.and_then(|pod| nodes::terminating_problem(pod, true)).map(|problem| problem.detail.message);
@@ -298,10 +320,12 @@ pub(super) fn restored_condition(
                            check the room's history";
             (ConditionStatus::Unknown, ReasonAndMessage::new(condition_types::RESULT_LOST, message))
         }
-        Some(RestoreResult { restored: true, backup: Some(backup), others, .. }) => {
+        Some(RestoreResult { restored: true, backup: Some(backup), time, gap, others, .. }) => {
+            let time = time.as_ref().map(|time| format!(", to its state at {time}")).unwrap_or_default();
+            let gap = log_archive::gap_suffix(gap.as_ref());
             let caveat = if is_incomplete(backup) { ", which lacks history that was damaged" } else { "" };
             let message = format!(
-                "the room was restored from backup {backup}{caveat}{}",
+                "the room was restored from backup {backup}{caveat}{time}{gap}{}",
                 other_backups::alternatives_suffix(others)
             );
             (ConditionStatus::True, ReasonAndMessage::new(condition_types::COMPLETE, message))
@@ -353,7 +377,7 @@ pub fn job_problem(run: &JobRun, spec_path: &str, now: Timestamp) -> Option<Stri
         .or_else(|| jobs::failure_message(&run.job))
 }
 
-fn pod_problem(pod: &Pod, spec_path: &str, now: Timestamp) -> Option<String> {
+pub(super) fn pod_problem(pod: &Pod, spec_path: &str, now: Timestamp) -> Option<String> {
     let name = pod.name_any();
     match pods::last_exit(pod) {
         Some(ContainerStateTerminated { exit_code: 0, .. }) => return None,
@@ -385,22 +409,28 @@ fn pod_problem(pod: &Pod, spec_path: &str, now: Timestamp) -> Option<String> {
 /// old.
 fn termination_error(ended: &ContainerStateTerminated) -> Option<String> {
     let text = ended.message.as_deref()?.trim();
-    if text.contains("unrecognized subcommand") {
-        return Some(
-            "the nodes' image is too old for backups: set spec.node.image to a newer image, or unset it"
-                .to_owned(),
-        );
-    }
-    if let Some(flag) =
-        text.strip_prefix("error: unexpected argument '").and_then(|rest| rest.split('\'').next())
-    {
+    if let Some(feature) = unsupported_feature(text) {
         return Some(format!(
-            "the nodes' image is too old for an option that the spec requires ({flag}): set spec.node.image to a newer image, or unset it"
+            "the nodes' image is too old for {feature}: set spec.node.image to a newer image, or unset it"
         ));
     }
     let text =
         text.strip_prefix("chat-node: ").unwrap_or(text).split_whitespace().collect::<Vec<_>>().join(" ");
     (!text.is_empty()).then(|| truncate_with_ellipsis(text, MAX_ERROR_BYTES))
+}
+
+/// Returns the feature that the chat node image lacks, if `error` reports an unknown subcommand or flag.
+fn unsupported_feature(error: &str) -> Option<String> {
+    if error.contains("unrecognized subcommand") {
+        return Some(
+            if error.contains("subcommand 'archive'") { "spec.backup.archive" } else { "backups" }.into(),
+        );
+    }
+    Some(match error.strip_prefix("error: unexpected argument '")?.split('\'').next()? {
+        "archive" => "spec.backup.archive".into(),
+        "--time" => "spec.restore.time".into(),
+        flag => format!("an option that the spec requires ({flag})"),
+    })
 }
 
 #[cfg(test)]

@@ -48,6 +48,8 @@ pub const HISTORY_DAMAGED: &str = "HistoryDamaged";
 pub const ACCOUNTS_INVALID: &str = "AccountsInvalid";
 /// Condition type that is set while an incoming webhook has no usable token.
 pub const HOOKS_INVALID: &str = "HooksInvalid";
+/// Condition type that is set while a TLS certificate that clients see has expired or expires soon.
+pub const CERTIFICATE_EXPIRING: &str = "CertificateExpiring";
 /// Condition type that is set after the room has lost its data. Also used as a reason for `Stalled`.
 ///
 /// The condition is removed when the data is recovered or an administrator accepts the loss.
@@ -61,6 +63,9 @@ pub const STORE_REACHABLE: &str = "StoreReachable";
 /// Condition type that reports whether the last successful backup is as recent as the schedule requires. The
 /// condition is present while `spec.backup` is set.
 pub const BACKED_UP: &str = "BackedUp";
+/// Condition type that reports whether the log archive's lag is within its limit. The condition is present while
+/// `spec.backup.archive` is set.
+pub const ARCHIVED: &str = "Archived";
 /// Condition type that reports whether the room was restored from a backup. The condition is present while
 /// `spec.restore` is set.
 pub const RESTORED: &str = "Restored";
@@ -74,6 +79,11 @@ pub const SCHEDULE_NEVER_COMES: &str = "ScheduleNeverComes";
 pub const RESULT_LOST: &str = "ResultLost";
 pub const NO_BACKUP_YET: &str = "NoBackupYet";
 pub const EXPIRED_BACKUPS_KEPT: &str = "ExpiredBackupsKept";
+pub const ARCHIVE_CURRENT: &str = "ArchiveCurrent";
+pub const ARCHIVE_FAILED: &str = "ArchiveFailed";
+pub const ARCHIVE_LAGGING: &str = "ArchiveLagging";
+pub const ARCHIVER_SILENT: &str = "ArchiverSilent";
+pub const TAKING_BASE_BACKUP: &str = "TakingBaseBackup";
 pub const RESTORING: &str = "Restoring";
 pub const RESTORE_FAILED: &str = "RestoreFailed";
 pub const ROOM_HAD_DATA: &str = "RoomHadData";
@@ -148,6 +158,8 @@ pub const DAMAGED_CHUNKS: &str = "DamagedChunks";
 pub const INVALID_ENTRIES: &str = "InvalidEntries";
 pub const NO_USABLE_ACCOUNT: &str = "NoUsableAccount";
 pub const NO_USABLE_TOKEN: &str = "NoUsableToken";
+pub const CERTIFICATE_EXPIRES_SOON: &str = "CertificateExpiresSoon";
+pub const CERTIFICATE_EXPIRED: &str = "CertificateExpired";
 pub const PAUSED: &str = "Paused";
 pub const COMPLETE: &str = "Complete";
 pub const CLAIM_DELETED: &str = "ClaimDeleted";

@@ -100,7 +100,7 @@ pub(super) fn readiness(
                 fault_tolerance_caveat(room, desired),
                 store_caveats(room, observed),
                 image_caveat(room),
-                lost_pod_caveat(room, nodes),
+                lost_pod_caveat(nodes, view),
             ]
             .concat(),
         )
@@ -117,11 +117,13 @@ pub(super) fn readiness(
         None
     } else {
         let history = || split_history::reconciling_reason(room, view?, observed, now);
-        match (reconciling_reason(room, observed, view, outcome).or_else(history), problem) {
+        let promotion = || stateful::pending_promotion_reason(view.filter(|_| ready)?);
+        match (reconciling_reason(room, observed, view, outcome).or_else(history).or_else(promotion), problem)
+        {
             (Some(detail), Some(problem)) => Some(append_node_problem(detail, problem)),
             (Some(detail), None) => Some(detail),
             (None, problem) => problem
-                .and_then(|problem| reconciling_reason_for_problem(problem, observed, view, desired, ready)),
+                .and_then(|problem| reconciling_reason_for_problem(problem, nodes, view, desired, ready)),
         }
     };
     let is_unknown = !ready && desired > 0 && nodes.serving + nodes.unknown >= desired;
@@ -190,34 +192,39 @@ fn append_node_problem(detail: ReasonAndMessage, problem: &PodProblem) -> Reason
 /// Returns `None` if the room does not need that node, for example because it was replaced.
 fn reconciling_reason_for_problem(
     problem: &PodProblem,
-    observed: &Observed,
+    nodes: &NodeOverview,
     view: Option<&StatefulView<'_>>,
     desired: i32,
     ready: bool,
 ) -> Option<ReasonAndMessage> {
-    let stopping = observed.pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some()).count();
-    let is_replaced = ready && view.is_none_or(|view| view.scale_plan.abandoned_ordinals.len() == stopping);
-    // Another node has replaced one that was lost with its Kubernetes node, or no node is desired.
     let reason = &problem.detail.reason;
-    let settled = (is_replaced && reason == condition_types::NODE_LOST)
-        || (desired == 0 && reason == condition_types::CREATING);
+    let affects_only_lost_pods = match view {
+        Some(view) => {
+            let not_serving = nodes.rows.len() - usize::try_from(nodes.serving).unwrap_or_default();
+            not_serving > 0 && not_serving == view.scale_plan.abandoned_ordinals.len()
+        }
+        None => reason == condition_types::NODE_LOST,
+    };
+    let settled = (ready && affects_only_lost_pods) || (desired == 0 && reason == condition_types::CREATING);
     (!settled).then(|| problem.detail.clone())
 }
 
-/// Returns a warning about a pod that is stuck on an unresponsive Kubernetes node, or an empty string if
+/// Returns a warning about a pod that is tied to an unavailable Kubernetes node, or an empty string if
 /// there is no such pod.
 ///
 /// The warning is appended to the `Ready` message, because no other condition reports the pod once it has
 /// been replaced.
-fn lost_pod_caveat(room: &Room, nodes: &NodeOverview) -> String {
+fn lost_pod_caveat(nodes: &NodeOverview, view: Option<&StatefulView<'_>>) -> String {
     let lost = nodes.problem.iter().filter(|problem| problem.detail.reason == condition_types::NODE_LOST);
     // The lost pod uses up the one disruption that the PodDisruptionBudget allows.
-    let drains = if room.stateful().is_some() {
+    let drains = if view.is_some() {
         ". Until then, drains of the room's other Kubernetes nodes are blocked"
     } else {
         ""
     };
-    lost.map(|problem| format!("; {}{drains}", problem.detail.message)).collect()
+    let stranded = view.and_then(|view| view.scale_plan.stranded_pod_warning.as_ref());
+    let warnings = lost.map(|problem| &problem.detail.message).chain(stranded);
+    warnings.map(|warning| format!("; {warning}{drains}")).collect()
 }
 
 /// Returns a warning if a stateful room runs several chat nodes but is configured to tolerate no node

@@ -7,11 +7,13 @@ use kube::ResourceExt;
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition},
     nodes,
+    status::carry_over_warning,
 };
 use crate::{
     api::ChatRoom,
     names,
     observe::Observed,
+    plan::StatefulView,
     reason::{ReasonAndMessage, kubectl_command},
 };
 
@@ -21,11 +23,20 @@ const MAX_DESCRIBED_CHUNKS: usize = 3;
 const MAX_SUGGESTED_IDS: usize = 500;
 
 /// Returns the `HistoryDamaged` condition if any chat node reports damaged history.
-pub(super) fn history_damaged_condition(room: &ChatRoom, observed: &Observed) -> Option<RoomCondition> {
+///
+/// A node forgets the damage when it restarts, so the previous condition is retained until the history has
+/// been verified again.
+pub(super) fn history_damaged_condition(
+    room: &ChatRoom,
+    observed: &Observed,
+    view: Option<&StatefulView<'_>>,
+) -> Option<RoomCondition> {
     let mut chunks: Vec<_> =
         nodes::up_to_date_statuses(observed).flat_map(|node| &node.damaged_history).collect();
     if chunks.is_empty() {
-        return None;
+        let previous =
+            carry_over_warning(&room.status.as_ref()?.conditions, condition_types::HISTORY_DAMAGED);
+        return previous.filter(|_| !is_history_verified(observed, view));
     }
     // Nodes that share a store report the same chunks.
     chunks.sort_by_cached_key(|chunk| (chunk.shard, chunk.oldest_ms, chunk.id.to_string()));
@@ -52,6 +63,15 @@ pub(super) fn history_damaged_condition(room: &ChatRoom, observed: &Observed) ->
         status: ConditionStatus::True,
         detail: ReasonAndMessage::new(condition_types::DAMAGED_CHUNKS, message),
     })
+}
+
+/// Returns whether running nodes have verified every copy of the history. A stateful room has a copy on each
+/// member, and a stateless room has one copy in its store.
+fn is_history_verified(observed: &Observed, view: Option<&StatefulView<'_>>) -> bool {
+    let verified = || nodes::up_to_date_statuses(observed).filter(|node| !node.is_history_unverified);
+    let Some(view) = view else { return verified().next().is_some() };
+    let members = view.cluster.members();
+    !members.is_empty() && members.iter().all(|member| verified().any(|node| node.member == member.id))
 }
 
 fn describe(chunk: &DamagedChunk) -> String {

@@ -10,7 +10,7 @@ use kube::{
 
 use super::{
     condition_types::{self, find, truncate_with_ellipsis},
-    steps,
+    log_archive, steps,
 };
 use crate::{
     api::{ChatRoomStatus, Failover},
@@ -69,6 +69,7 @@ pub fn for_status_change(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> 
         .into_iter()
         .chain(condition_events(old, new))
         .chain(backup_or_encryption_disabled_event(old, new))
+        .chain(log_archive::warning_event(old, new))
         .collect()
 }
 
@@ -119,7 +120,8 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
         })
         // For these types, `Unknown` means that nothing has happened yet, or repeats what `Ready` says.
         .filter(|condition| {
-            ![condition_types::BACKED_UP, condition_types::RESTORED].contains(&&*condition.type_)
+            ![condition_types::BACKED_UP, condition_types::ARCHIVED, condition_types::RESTORED]
+                .contains(&&*condition.type_)
                 || condition.status != "Unknown"
         })
         // Skip `Stalled` if `Ready` has the same reason, because `Ready` produces its own event.
@@ -144,6 +146,7 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::HISTORY_DAMAGED,
                 condition_types::ACCOUNTS_INVALID,
                 condition_types::HOOKS_INVALID,
+                condition_types::CERTIFICATE_EXPIRING,
                 condition_types::SETTINGS_IGNORED,
                 condition_types::SIGN_IN_UNRESTRICTED,
                 condition_types::VOLUME_DELETED,

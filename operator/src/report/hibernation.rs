@@ -11,11 +11,12 @@ use super::{
 use crate::{
     api::ChatRoom,
     data_record::DataRecord,
-    names,
+    log_archive, names,
     observe::Observed,
     plan::hibernation::{self, HibernationBlocker},
     pods,
     reason::{ReasonAndMessage, kubectl_command},
+    restore,
 };
 
 /// Reasons of the `Stalled` condition that are still reported while the room is hibernated. They concern the
@@ -53,10 +54,11 @@ impl<'a> Hibernation<'a> {
         }
         let mut all_pods = observed.pods.iter().chain(&observed.store_pods);
         let lost = all_pods
-            .find(|pod| pods::is_lost(pod, now))
+            .find(|pod| pods::is_stuck_terminating(pod, now))
             .and_then(|pod| nodes::terminating_problem(pod, true));
-        let phase = match (hibernation::find_blocker(observed, now), lost) {
-            _ if is_fully_stopped(observed) => Phase::Hibernated,
+        let max_archive_lag = log_archive::max_lag(chat_room).filter(|_| !restore::is_pending(chat_room));
+        let phase = match (hibernation::find_blocker(observed, max_archive_lag, now), lost) {
+            _ if is_fully_stopped(observed, now) => Phase::Hibernated,
             _ if spec.paused => Phase::Paused,
             (Some(blocker), _) => Phase::Waiting(blocker),
             (None, Some(lost)) => Phase::Stuck(lost.detail),
@@ -88,7 +90,9 @@ impl<'a> Hibernation<'a> {
         let detail = self.detail();
         match &self.phase {
             Phase::Paused => awake,
-            Phase::Waiting(HibernationBlocker::Job(_)) => Readiness { reconciling: Some(detail), ..awake },
+            Phase::Waiting(HibernationBlocker::Job(_) | HibernationBlocker::Archive) => {
+                Readiness { reconciling: Some(detail), ..awake }
+            }
             Phase::Waiting(HibernationBlocker::TerminatingClaim(_)) => {
                 let stalled = ReasonAndMessage::new(condition_types::CLAIM_DELETED, detail.message);
                 Readiness { stalled: Some(stalled), ..awake }
@@ -131,6 +135,11 @@ impl<'a> Hibernation<'a> {
             Phase::Waiting(HibernationBlocker::Job(job)) => {
                 hibernating(format!("the room will hibernate once Job {job} has finished"))
             }
+            Phase::Waiting(HibernationBlocker::Archive) => hibernating(
+                "the room will hibernate once its log archive is current: see the Archived condition. To \
+                 hibernate without archiving the latest messages, remove spec.backup.archive"
+                    .into(),
+            ),
             Phase::Waiting(HibernationBlocker::TerminatingClaim(claim)) => hibernating(format!(
                 "the room cannot hibernate, because PersistentVolumeClaim {claim} was deleted and stopping \
                  the pod would delete its volume: follow \"A claim was deleted\" in docs/operations.md"
@@ -206,14 +215,16 @@ impl<'a> Hibernation<'a> {
     }
 }
 
-/// Returns whether all of the room's workloads are scaled to zero and no chat node pod, database pod or
-/// restore Job remains.
-fn is_fully_stopped(observed: &Observed) -> bool {
+/// Returns whether all of the room's workloads are scaled to zero and no chat node pod, database pod,
+/// archiver pod or restore Job remains.
+fn is_fully_stopped(observed: &Observed, now: Timestamp) -> bool {
     let objects = &observed.objects;
     let sets = objects.stateful_set.iter().chain(&objects.store_stateful_set).map(|set| set.spec.replicas);
     let mut replicas = sets.chain(objects.deployment.iter().map(|deployment| deployment.spec.replicas));
     observed.pods.is_empty()
         && observed.store_pods.is_empty()
         && observed.backups.restore.is_none()
+        && !observed.backups.is_archiver_scaled_up()
+        && observed.backups.archiver_pods.iter().all(|pod| pods::is_lost(pod, now))
         && replicas.all(|replicas| replicas == Some(0))
 }

@@ -7,6 +7,7 @@
 //! be written. `fallback_status` builds the status of a room whose state the operator cannot verify.
 
 pub mod backup;
+mod certificates;
 pub mod condition_types;
 mod conditions;
 mod damaged_history;
@@ -21,6 +22,7 @@ mod guarantees;
 mod hibernation;
 mod history;
 mod hooks;
+mod log_archive;
 mod managed_accounts;
 mod memory_limit;
 pub mod nodes;

@@ -65,7 +65,7 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
     }
     // Problems of the store's pod take precedence, because the nodes can only wait for it.
     let store_refused = stateful_set_pod_creation_problem(&names::store(room), observed);
-    let store_lost = observed.store_pods.iter().find(|pod| pods::is_lost(pod, now));
+    let store_lost = observed.store_pods.iter().find(|pod| pods::is_stuck_terminating(pod, now));
     let store_problem = store_refused.or_else(|| terminating_problem(store_lost?, true));
     nodes.problem =
         store_problem.or(nodes.problem).or_else(|| pod_creation_problem(room, observed)).or(fallback);
@@ -106,7 +106,8 @@ pub(super) fn deployment_condition<'a>(
 
 fn node_row(pod: &Pod, view: Option<&NodeView>, problem: Option<&PodProblem>) -> NodeSummary {
     let reported_status = reported_status(view);
-    let stopping = pod.metadata.deletion_timestamp.is_some();
+    let is_lost = problem.is_some_and(|problem| problem.detail.reason == condition_types::NODE_LOST);
+    let stopping = pod.metadata.deletion_timestamp.is_some() && !is_lost;
     NodeSummary {
         pod: pod.name_any(),
         state: if stopping {
@@ -165,7 +166,7 @@ fn not_serving_problem(
 ) -> Option<PodProblem> {
     let name = pod.name_any();
     if pod.metadata.deletion_timestamp.is_some() {
-        return terminating_problem(pod, pods::is_lost(pod, now));
+        return terminating_problem(pod, pods::is_stuck_terminating(pod, now));
     }
     if let Mode::Stateless(_) = mode
         && let Some(message) = store::configuration_error(observed, pod)

@@ -5,10 +5,11 @@ use contract::{
     feature_level::SIGN_IN_RULES,
     sign_in_rules::may_contain_email,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition},
-    status::ReconcileResult,
+    status::{ReconcileResult, carry_over_warning},
 };
 use crate::{apply::FailedWrite, build, observe::Observed, reason::ReasonAndMessage};
 
@@ -19,11 +20,14 @@ use crate::{apply::FailedWrite, build, observe::Observed, reason::ReasonAndMessa
 /// - every user of the identity provider may sign in, and account names may be derived from email addresses.
 ///
 /// `level` is the room's feature level (log format version), or `None` if no chat node is serving.
+/// The previous condition is retained while the level or the configuration that it depends on is unknown.
 pub(super) fn unrestricted_condition(
     result: ReconcileResult<'_>,
     observed: &Observed,
     level: Option<u16>,
+    old_conditions: &[Condition],
 ) -> Option<RoomCondition> {
+    let previous = carry_over_warning(old_conditions, condition_types::SIGN_IN_UNRESTRICTED);
     let is_config_map = |write: &FailedWrite| write.object.starts_with("ConfigMap ");
     let config = match result {
         ReconcileResult::Applied(room, outcome)
@@ -32,9 +36,17 @@ pub(super) fn unrestricted_condition(
             &room.config
         }
         // The nodes do not receive this spec's rules, so check the configuration that is deployed.
-        _ => &build::read_config(observed.objects.config_map.as_deref()?)?,
+        _ => &match observed.objects.config_map.as_deref().and_then(build::read_config) {
+            Some(deployed) => deployed,
+            None => return previous,
+        },
     };
     let provider = config.accounts.oidc.as_ref()?;
+    let was_not_enforced =
+        previous.as_ref().is_some_and(|old| old.detail.reason == condition_types::RULES_NOT_ENFORCED);
+    if level.is_none() && was_not_enforced {
+        return previous;
+    }
     let detail = level_too_low(config, provider, level).or_else(|| names_from_addresses(provider))?;
     Some(RoomCondition {
         type_: condition_types::SIGN_IN_UNRESTRICTED,
@@ -139,6 +151,19 @@ mod tests {
         let mut model = room_with(&json!({"allow": [{"domains": ["example.org"]}]}));
         let warning = warning_at(&mut model, 4);
         assert!(warning.starts_with("RulesNotEnforced") && warning.contains("spec.node.image"), "{warning}");
+    }
+
+    #[test]
+    fn warning_outlives_the_pods_and_the_config_map() {
+        let mut model = room_with(&json!({"allow": [{"domains": ["example.org"]}]}));
+        let warning = warning_at(&mut model, 4);
+        model.observed.pods.clear();
+        model.reconcile();
+        assert_eq!(condition(&model, condition_types::SIGN_IN_UNRESTRICTED), warning);
+        model.edit(|spec| spec.paused = true);
+        model.observed.objects.config_map = None;
+        model.reconcile();
+        assert_eq!(condition(&model, condition_types::SIGN_IN_UNRESTRICTED), warning);
     }
 
     #[test]

@@ -37,13 +37,15 @@ pub(super) fn reconciling_reason(
     if room.pending_history_restore.is_some() {
         return Some(backup::history_restore_progress(observed, now));
     }
-    let Some(moving) = view.cluster.describe_history_copies() else {
-        return Some(ReasonAndMessage::new(
-            condition_types::CHANGING_MEMBERS,
-            view.scale_plan.insufficient_space.clone()?,
-        ));
-    };
-    Some(ReasonAndMessage::new(condition_types::MOVING_HISTORY, moving))
+    if let Some(copies) = view.cluster.describe_history_copies() {
+        return Some(ReasonAndMessage::new(condition_types::MOVING_HISTORY, copies));
+    }
+    if let Some(shortage) = view.scale_plan.insufficient_space.clone() {
+        return Some(ReasonAndMessage::new(condition_types::CHANGING_MEMBERS, shortage));
+    }
+    view.cluster.is_history_move_pending(&view.stateful).then(|| {
+        ReasonAndMessage::new(condition_types::MOVING_HISTORY, "the nodes are redistributing the history")
+    })
 }
 
 pub(super) fn stalled_reason(

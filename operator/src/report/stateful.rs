@@ -170,6 +170,13 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
     }
 }
 
+/// Returns a reason for the `Reconciling` condition while members are waiting to become voters. Until then,
+/// the room tolerates fewer failures than it declares.
+pub(super) fn pending_promotion_reason(view: &StatefulView<'_>) -> Option<ReasonAndMessage> {
+    let message = view.cluster.describe_pending_promotion(&view.stateful)?;
+    Some(ReasonAndMessage::new(condition_types::CHANGING_MEMBERS, message))
+}
+
 /// Returns the reason why the fault tolerance requested in the spec is not in effect yet, or `None` if it is.
 fn pending_tolerance_reason(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<ReasonAndMessage> {
     let Stateful { effective_tolerance, requested_tolerance, .. } = *stateful;

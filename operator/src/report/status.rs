@@ -98,16 +98,18 @@ pub fn status(
     room_conditions.extend(autoscaler_conflict_condition(&name, is_autoscaled, &observed.autoscalers));
     room_conditions.extend(pinned_level.map(|pinned| pinned.condition()));
     let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
-    room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level));
+    room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level, old_conditions));
     room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
     room_conditions.extend(super::hooks::hooks_invalid_condition(chat_room, observed, old_conditions));
     let (pending_deletions, deletion_pending) = deletions::pending_deletions_status(chat_room, observed);
     room_conditions.extend(deletion_pending);
     let (history, history_limited) = super::history::history_status(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
-    room_conditions.extend(super::damaged_history::history_damaged_condition(chat_room, observed));
+    room_conditions.extend(super::damaged_history::history_damaged_condition(chat_room, observed, view));
+    room_conditions.extend(super::certificates::expiring_condition(chat_room, observed, now));
     let restore = restore::restore_result(chat_room, observed);
     room_conditions.extend(backup::backed_up_condition(chat_room, observed, outcome, now));
+    room_conditions.extend(super::log_archive::archived_condition(chat_room, observed, outcome, now));
     room_conditions.extend(backup::restored_condition(chat_room, observed, restore.as_ref(), now));
     if let Some(room) = valid {
         let desired = desired_nodes(room, observed);
@@ -153,6 +155,7 @@ pub fn status(
         data_loss: loss,
         next_backup_at: backup::next_run_at(chat_room, observed, now),
         backup_deadline: backup::next_backup_deadline(chat_room, observed, now),
+        last_archive_gap: super::log_archive::last_gap(chat_room, observed),
         restore,
         history,
         pending_deletions,

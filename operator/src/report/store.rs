@@ -116,7 +116,7 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
     }
     let problem = observed.store_pods.iter().find_map(|pod| {
         let (name, host) = (pod.name_any(), nodes::kubernetes_node_name(pod));
-        let lost = nodes::terminating_problem(pod, true).filter(|_| pods::is_lost(pod, now));
+        let lost = nodes::terminating_problem(pod, true).filter(|_| pods::is_stuck_terminating(pod, now));
         lost.or_else(|| pods::find_problem(pod)).map(|problem| problem.detail.message).or_else(|| {
             (!pods::is_ready(pod)).then(|| match pods::is_starting(pod) {
                 true => format!("pod {name} of the store is not ready yet"),

@@ -172,9 +172,10 @@ impl Store {
             ("DELETE", 2) => self.objects.remove(path).ok_or(404),
             ("PATCH", 2) => Ok(self.apply(path, body)),
             ("PATCH", 3) => {
-                let room = self.objects.get_mut(ROOM).expect("the room exists");
-                room["status"] = body["status"].clone();
-                Ok(room.clone())
+                let (key, _subresource) = path.rsplit_once('/').expect("the path has three parts");
+                let object = self.objects.get_mut(key).expect("the object exists");
+                object["status"] = body["status"].clone();
+                Ok(object.clone())
             }
             // Echo all other writes: events, the store's password Secret, and the default replica count.
             _ => Ok(body),

@@ -16,9 +16,11 @@ mod external_autoscalers;
 mod external_changes;
 mod fault;
 mod first_install;
+mod helm_changes;
 mod hibernation;
 mod hooks;
 mod install;
+mod log_archive;
 mod many_rooms;
 mod monitoring;
 mod multi_node;
@@ -204,7 +206,10 @@ scenarios! {
     experiment::experiment_compares_rooms [Long] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
     experiment::objective_scales_both_shapes [Long] "configured only with an objective, the autoscaler grows and shrinks a stateless and a stateful room across an operator restart and a rollout, and no message is lost",
     cluster_policies::quota_refuses_the_pods [] "a quota rejects the pods: the rooms report it, and start once it is raised",
+    helm_changes::helm_takes_back_manual_changes [Long] "after `kubectl patch`, `scale` and `delete`, the documented steps return a room to Helm",
+    plugin::backup_volume_outlives_its_namespace [Long] "a retained backup volume is bound in another namespace, where `kubectl chatroom` finds its backups",
     plugin::plugin_operates_a_room [Long] "with the role `edit`, `kubectl chatroom` restarts a room, takes and lists backups, shows its status and writes a report",
+    plugin::status_follows_a_room_through_a_node_loss [Exclusive Long] "the status is healthy after `helm install --wait` and reports a dead Kubernetes node; a pending pod blocks no rollout",
     // The Kubernetes 1.34 API server panics when a MutatingAdmissionPolicy adds a list, as the policy in this
     // scenario does.
     cluster_policies::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
@@ -223,6 +228,7 @@ scenarios! {
     scheduled_backup::room_is_backed_up_to_a_volume [] "where all traffic is denied, a stateless room is backed up on its schedule, and a stateful room is restored from the backup",
     scheduled_backup::backups_that_do_not_start_are_reported [Long] "a room serves despite a name conflict; a Job with a mistyped PVC name is replaced; a quota on Jobs is reported",
     scheduled_backup::room_is_backed_up_to_a_bucket [ObjectStore] "a stateful room is backed up to S3 and continues as a stateless one elsewhere; mistakes on the way are reported",
+    log_archive::rooms_are_restored_from_their_log_archives [ObjectStore] "a namespace is deleted while clients talk, and its room is restored with a loss of at most 30 s; a dropped channel is restored; hibernation flushes the archive",
     deletion::store_is_retained_and_its_loss_reported [Long] "a pruned room finds its retained store again; the store is lost, the room says so, and its last good backup restores it",
     plugin::plugin_finds_backups_in_a_bucket [Long ObjectStore] "`kubectl chatroom` reports why a backup fails, and lists the backups of a room that is gone",
     }

@@ -11,9 +11,11 @@ use tokio::time::timeout;
 
 use super::{
     World,
+    install::OPERATOR_SELECTOR,
+    monitoring::code_blocks,
     scheduled_backup::{Bucket, create_room, set_secret_key, stateful_mode},
 };
-use crate::room::Room;
+use crate::room::{OPERATOR_NAMESPACE, Room, node_index_of};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -173,6 +175,52 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
     Ok(String::new())
 }
 
+pub(super) async fn status_follows_a_room_through_a_node_loss(world: &mut World) -> Result<String> {
+    let desk = PluginFixture::new(world, "e2e-plugin-status").await?;
+    let (room, cluster) = (desk.room, &world.cluster);
+    let mode = json!({"stateful": {"tolerate": {"nodeFailures": 1}, "replaceAfter": "30s"}});
+    room.kubectl(&["create", "configmap", "legacy"]).await?;
+    let containers = json!([{"name": "chat-node", "envFrom": [{"configMapRef": {"name": "legacy"}}]}]);
+    room.deploy(&json!({"mode": mode, "podTemplate": {"spec": {"containers": containers}}})).await?;
+    desk.run("status desk", 0, &["no problems"]).await?;
+
+    let operators = cluster.list_objects("/api/v1/…/pods", OPERATOR_NAMESPACE, OPERATOR_SELECTOR).await?;
+    let operator_hosts = operators.iter().map(node_index_of).collect::<Result<Vec<_>>>()?;
+    let hosts = room.pods().await?.iter().map(node_index_of).collect::<Result<Vec<_>>>()?;
+    let host = hosts.iter().filter(|host| !operator_hosts.contains(host)).max();
+    let host = host.context("every pod shares a Kubernetes node with the operator")?.to_string();
+    let name = format!("node{host}");
+    cluster.devcluster(&["power-off", &host]).await?;
+    let while_off = async {
+        room.wait_for_field("/status/terminatingReplicas", 1.into(), WAIT_TIMEOUT).await?;
+        desk.run("status desk", 3, &[&format!("cannot be stopped: Kubernetes node {name}")]).await?;
+
+        room.wait_condition("RolledOut", "True", &[], WAIT_TIMEOUT).await?;
+
+        // The pod that the rollout would update last can no longer start with the previous template.
+        let first_live = if hosts[0].to_string() == host { "pod/desk-1" } else { "pod/desk-0" };
+        room.kubectl(&["delete", "configmap/legacy", first_live]).await?;
+        room.deploy(&json!({"mode": mode})).await?;
+
+        // The recreated pod stays pending, because its retained volume is on the lost Kubernetes node.
+        room.kubectl(&["delete", "pods", "--force", &format!("--field-selector=spec.nodeName={name}")])
+            .await?;
+        room.wait_condition("Ready", "True", &[&format!("kubectl delete node {name}")], 2 * WAIT_TIMEOUT)
+            .await?;
+        let before = desk.pod_uids().await?;
+        room.deploy(&json!({"mode": mode, "node.drainDeadline": "17s"})).await?;
+        ensure!(desk.pod_uids().await?.intersection(&before).count() <= 1, "a running pod was not replaced");
+        Ok(())
+    };
+    let while_off = while_off.await;
+    cluster.devcluster(&["power-on", &host]).await?;
+    while_off?;
+    room.wait_for_field("/status/replicas", 3.into(), 2 * WAIT_TIMEOUT).await?;
+    room.wait_rolled_out().await?;
+    desk.finish().await?;
+    Ok(String::new())
+}
+
 pub(super) async fn plugin_finds_backups_in_a_bucket(world: &mut World) -> Result<String> {
     let bucket = Bucket::start(world).await?;
     let desk = PluginFixture::new(world, "e2e-plugin-bucket").await?;
@@ -200,9 +248,50 @@ pub(super) async fn plugin_finds_backups_in_a_bucket(world: &mut World) -> Resul
     let name = taken["name"].as_str().context("the backup has no name")?;
 
     desk.delete_room().await?;
-    desk.run("backups --filename room.json --as edit", 1, &["--image"]).await?;
+    let elsewhere = "backups --filename room.json --from-namespace other";
+    desk.run(elsewhere, 0, &["add --from-namespace e2e-plugin-bucket"]).await?;
     desk.run(&format!("backups --filename room.json --image {} --as edit", world.node_image), 0, &[name])
         .await?;
     desk.finish().await?;
+    Ok(String::new())
+}
+
+/// Runs the commands of "Keep a backup volume" in docs/backup.md.
+pub(super) async fn backup_volume_outlives_its_namespace(world: &mut World) -> Result<String> {
+    let lost = PluginFixture::new(world, "e2e-plugin-lost").await?;
+    let rescue = PluginFixture::new(world, "rescue").await?;
+    let namespace = lost.room.namespace;
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "chat-backups", "namespace": namespace},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "32Mi"}}},
+    });
+    world.cluster.apply(&claim.to_string()).await?;
+    let backup = json!({"to": {"volume": {"claimName": "chat-backups"}}, "schedule": "@yearly"});
+    create_room(lost.room, json!({"mode": stateful_mode(0), "backup": backup})).await?;
+    lost.room.wait_rolled_out().await?;
+    let taken = lost.run_json("backup desk").await?;
+
+    let page = std::fs::read_to_string("docs/backup.md")?;
+    let blocks = code_blocks(&page, "sh");
+    let find_block = |word: &str| {
+        blocks
+            .iter()
+            .find(|block| block.contains(word))
+            .with_context(|| format!("no example contains {word}"))
+    };
+    let retain = find_block("ReclaimPolicy")?.replace("get pvc", &format!("get --namespace {namespace} pvc"));
+    let script = format!("{retain}\nkubectl delete namespace {namespace}\n{}", find_block("claimRef")?);
+    world.cluster.run("bash", &["-euxc", &script], WAIT_TIMEOUT).await?;
+
+    let origin = format!("--from-namespace {namespace}");
+    rescue.run("backups desk --claim chat-backups", 0, &["No backups found", &origin]).await?;
+    let listed = rescue.run_json(&format!("backups desk --claim chat-backups {origin}")).await?;
+    ensure!(listed["backups"][0]["name"] == taken["name"], "the backup is not listed: {listed}");
+
+    let volume =
+        rescue.room.kubectl(&["get", "pvc/chat-backups", "--output=jsonpath={.spec.volumeName}"]).await?;
+    let delete_policy = r#"--patch={"spec": {"persistentVolumeReclaimPolicy": "Delete"}}"#;
+    world.cluster.kubectl(&["patch", "pv", &volume, delete_policy]).await?;
+    rescue.finish().await?;
     Ok(String::new())
 }

@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::{
-    backup::{COMPLETE, backed_up, condition, restore_from},
+    backup::{COMPLETE, backed_up, condition, restore_from, rooms_of_both_modes},
     deletions::{self, confirmed, report, serving},
 };
 use crate::{
@@ -68,4 +68,36 @@ fn a_room_reports_that_it_was_restored_from_an_incomplete_backup() {
     model.settle();
     let text = condition(&model, RESTORED);
     assert!(text.starts_with("True") && text.contains("lacks history that was damaged"), "{text}");
+}
+
+#[test]
+fn damage_is_reported_until_restarted_nodes_have_verified_the_history() {
+    for room in rooms_of_both_modes() {
+        let mut model = Model::new(room);
+        model.settle();
+        let id = DeletionId::for_damaged_chunk(2, 7, 1);
+        let chunk = DamagedChunk { shard: 2, oldest_ms: 0, newest_ms: 1, id };
+        report(&mut model, |status| status.damaged_history = vec![chunk.clone()]);
+        let damaged = condition(&model, HISTORY_DAMAGED);
+
+        let pods = std::mem::take(&mut model.observed.pods);
+        model.reconcile();
+        assert_eq!(condition(&model, HISTORY_DAMAGED), damaged);
+        model.observed.pods = pods;
+        report(&mut model, |status| {
+            status.damaged_history.clear();
+            status.is_history_unverified = true;
+        });
+        assert_eq!(condition(&model, HISTORY_DAMAGED), damaged);
+
+        let Some(NodeView::Reported(first)) = model.observed.nodes.values_mut().next() else {
+            panic!("no node")
+        };
+        first.is_history_unverified = false;
+        let shares_store = first.cluster.is_none();
+        model.reconcile();
+        assert_eq!(condition(&model, HISTORY_DAMAGED).is_empty(), shares_store);
+        report(&mut model, |status| status.is_history_unverified = false);
+        assert_eq!(condition(&model, HISTORY_DAMAGED), "");
+    }
 }

@@ -1,11 +1,13 @@
 mod backup;
 mod backup_options;
+mod certificates;
 mod damaged_history;
 mod data_loss;
 mod deletions;
 mod hibernation;
 mod history;
 mod hooks;
+mod log_archive;
 mod node_tls;
 mod restart;
 mod retention;

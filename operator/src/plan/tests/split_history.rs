@@ -186,3 +186,18 @@ fn history_is_restored_from_the_same_backup_once_the_nodes_run() {
     assert_eq!(condition(&model, RESTORED), "True Complete: the room was restored from backup 24.tar.gz");
     assert_eq!(model.observed.backups.objects, Default::default());
 }
+
+#[test]
+fn room_is_not_rolled_out_before_or_between_copies() {
+    let mut model = split_room(4);
+    store(&mut model, 900, "WWWW WWWW WWWW ----");
+    assert!(condition(&model, "RolledOut").starts_with("False MovingHistory"));
+    store(&mut model, 900, "WWW- WW-W W-WW -WWW");
+    assert!(condition(&model, "RolledOut").starts_with("True"));
+
+    edit(&mut model, |stateful| stateful.split_history = false);
+    model.settle();
+    assert!(condition(&model, "RolledOut").starts_with("False MovingHistory"));
+    store(&mut model, 900, "WWWW WWWW WWWW WWWW");
+    assert!(condition(&model, "RolledOut").starts_with("True"));
+}

@@ -32,9 +32,17 @@ pub(super) fn overdue_at(
     now: Timestamp,
 ) -> Option<Timestamp> {
     let cron_job = observed.backups.objects.cron_job.as_deref();
+    let old = chat_room.status.as_ref()?;
     let run = match last.filter(|last| !is_from_the_future(last, now)) {
         Some(last) => cron.next_after(last.taken_at.0 + EARLY_BACKUP_TOLERANCE)?,
-        None => cron.next_after(cron_job?.creation_timestamp()?.0)?,
+        None => {
+            let created = cron_job.and_then(|cron_job| Some(cron_job.creation_timestamp()?.0));
+            // Recreating the CronJob does not reset a deadline that was already missed.
+            if let Some(missed) = old.backup_deadline.as_ref().filter(|at| at.0 <= created.unwrap_or(now)) {
+                return Some(missed.0);
+            }
+            cron.next_after(created?)?
+        }
     };
     let status = cron_job.and_then(|cron_job| cron_job.status.as_ref());
     // A scheduled run does not start until the previous run has finished.
@@ -43,7 +51,6 @@ pub(super) fn overdue_at(
         run.max(ended.filter(|ended| *ended <= now + MAX_CLOCK_SKEW).unwrap_or(run)) + JOB_START_ALLOWANCE;
     let is_running = observed.backups.runs.iter().any(|run| !jobs::has_ended(&run.job))
         || status.is_some_and(|status| status.active.iter().flatten().next().is_some());
-    let old = chat_room.status.as_ref()?;
     // A Job that starts after the deadline was missed does not extend the deadline.
     let was_missed = old.last_backup.as_ref() == last
         && condition_types::find(&old.conditions, condition_types::BACKED_UP)

@@ -104,15 +104,7 @@ fn running_job_extends_the_deadline_by_its_timeout() {
 #[test]
 fn only_a_successful_backup_clears_the_overdue_state() {
     let mut model = backed_up_room();
-    model.run_backup("failed", Some(exited_pod(1, "no")), Some(("Failed", "BackoffLimitExceeded")));
     advance_to(&mut model, "2027-01-16T03:05:00Z");
-    assert_backed_up(
-        &model,
-        "False BackupFailed",
-        "create job lounge-backup-$(date +%s) --from cronjob/lounge-backup",
-    );
-    model.observed.backups.runs.clear();
-    model.settle();
     assert_backed_up(&model, "False BackupOverdue", "was deleted");
     model.run_backup("late", Some(pod_with_container_state(&json!({"running": {}}))), None);
     model.settle();
@@ -121,6 +113,37 @@ fn only_a_successful_backup_clears_the_overdue_state() {
     let now = model.now;
     take_backup(&mut model, now);
     assert_backed_up(&model, "True", "");
+}
+
+#[test]
+fn only_a_successful_backup_clears_the_failure_of_a_deleted_job() {
+    for mut model in [room_with_backup_schedule(), backed_up_room()] {
+        model.run_backup("failed", Some(exited_pod(1, "no bucket")), None);
+        model.settle();
+        let remedy = "create job lounge-backup-$(date +%s) --from cronjob/lounge-backup";
+        assert_backed_up(&model, "False BackupFailed: Job failed: no bucket;", remedy);
+        model.observed.backups.runs[0].pods.clear();
+        assert!(model.reconcile().is_empty());
+        model.observed.backups.runs.clear();
+        assert!(model.reconcile().is_empty());
+
+        set_backup_field(&mut model, "schedule", json!("0 3 30 2 *"));
+        assert_backed_up(&model, "False ScheduleNeverComes", "");
+        set_backup_field(&mut model, "schedule", json!("0 3 * * *"));
+        assert_backed_up(&model, "False BackupFailed: Job failed: no bucket;", remedy);
+        let now = model.now;
+        take_backup(&mut model, now);
+        assert_backed_up(&model, "True", "");
+    }
+}
+
+#[test]
+fn first_backup_stays_overdue_when_the_cron_job_is_deleted() {
+    let mut model = room_with_backup_schedule();
+    advance_to(&mut model, "2027-01-16T03:02:00Z");
+    model.observed.backups.objects.cron_job = None;
+    model.settle();
+    assert_backed_up(&model, "False BackupOverdue", "there is no backup yet");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Derives a deduplicated list of problems and notes from a room's status. Performs no I/O.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::Condition};
 use kube::ResourceExt;
 use operator::{
@@ -8,10 +8,10 @@ use operator::{
     pods,
     reason::kubectl_command,
     report::condition_types::{
-        BACKED_UP, BACKUP_INCOMPLETE, BACKUP_SUSPENDED, BOOTSTRAPPING, CHANGING_MEMBERS,
-        EXPIRED_BACKUPS_KEPT, GROWING, HIBERNATED, HIBERNATING, NO_BACKUP, NO_BACKUP_YET, PAUSED, READY,
-        RECONCILING, RECONFIGURING, RESTORED, ROLLED_OUT, ROLLING, ROOM_HAD_DATA, SCALED_TO_ZERO,
-        SCALING_LIMITED, STALLED, STORE_REACHABLE,
+        ARCHIVED, BACKED_UP, BACKUP_INCOMPLETE, BACKUP_SUSPENDED, BOOTSTRAPPING, CERTIFICATE_EXPIRES_SOON,
+        CERTIFICATE_EXPIRING, CHANGING_MEMBERS, EXPIRED_BACKUPS_KEPT, GROWING, HIBERNATED, HIBERNATING,
+        NO_BACKUP, NO_BACKUP_YET, PAUSED, READY, RECONCILING, RECONFIGURING, RESTORED, ROLLED_OUT, ROLLING,
+        ROOM_HAD_DATA, SCALED_TO_ZERO, SCALING_LIMITED, STALLED, STORE_REACHABLE,
     },
     report::events::TRANSIENT_REASONS,
 };
@@ -23,7 +23,7 @@ use crate::plugin::{installation, room::Room};
 ///
 /// Conditions of all other types are always shown to the user, including unknown types from a later operator
 /// version.
-const POSITIVE_CONDITIONS: [&str; 5] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, RESTORED];
+const POSITIVE_CONDITIONS: [&str; 6] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, ARCHIVED, RESTORED];
 /// Condition reasons for states that are intentional or harmless. They are reported as notes instead of
 /// problems.
 const HARMLESS_REASONS: [&str; 8] = [
@@ -41,6 +41,9 @@ const ROUTINE_CHANGE_REASONS: [&str; 5] = [ROLLING, RECONFIGURING, CHANGING_MEMB
 /// Minimum length of a repeated message suffix that is replaced with "see above". Shorter suffixes may match
 /// by coincidence.
 const MIN_REPEATED_SUFFIX_BYTES: usize = 30;
+/// Time after a rollout during which lost redundancy is only a note. The chat nodes are still balancing voters
+/// and leaders then, and the operator cannot confirm a shard's redundancy during a leadership transfer.
+const REDUNDANCY_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -106,7 +109,7 @@ pub(super) fn detect_stale_status(room: &Room, pods: Option<&[Pod]>) -> Option<F
 }
 
 /// Returns the problems and notes derived from a room's status, with problems first.
-pub(super) fn collect_findings(room: &Room) -> Vec<Finding> {
+pub(super) fn collect_findings(room: &Room, now: Timestamp) -> Vec<Finding> {
     let mut conditions: Vec<_> =
         room.status.conditions.iter().filter(|condition| !is_good(condition)).collect();
     // A finding gets the reason of its first condition.
@@ -124,7 +127,7 @@ pub(super) fn collect_findings(room: &Room) -> Vec<Finding> {
     for condition in conditions {
         add_condition(&mut findings, condition, severity(condition, room));
     }
-    findings.extend(detect_lost_redundancy(room));
+    findings.extend(detect_lost_redundancy(room, now));
     findings.sort_by_key(|finding| finding.severity);
     shorten_repetitions(&mut findings);
     findings
@@ -146,7 +149,11 @@ fn severity(condition: &Condition, room: &Room) -> Severity {
         }
         // A room without nodes gets no new messages.
         BACKED_UP => reason == BACKUP_SUSPENDED && is_stopped,
+        // The archiver is starting, or another condition explains why no chat node is serving.
+        ARCHIVED => condition.status == "Unknown",
         STORE_REACHABLE | RESTORED => condition.status == "Unknown" && is_stopped,
+        // Short-lived certificates are always close to their expiry.
+        CERTIFICATE_EXPIRING => reason == CERTIFICATE_EXPIRES_SOON,
         type_ => type_ == SCALING_LIMITED,
     };
     if is_harmless || HARMLESS_REASONS.contains(&reason) { Severity::Note } else { Severity::Problem }
@@ -201,14 +208,18 @@ fn shorten_repetitions(findings: &mut [Finding]) {
     }
 }
 
-/// Returns a problem to report if the room is ready but tolerates fewer failures than its spec declares.
+/// Returns a finding if the room is ready but tolerates fewer failures than its spec declares.
 ///
 /// No status condition covers this state.
-fn detect_lost_redundancy(room: &Room) -> Option<Finding> {
+fn detect_lost_redundancy(room: &Room, now: Timestamp) -> Option<Finding> {
     room.true_condition(READY).filter(|_| room.true_condition(RECONCILING).is_none())?;
     let guarantees = room.status.guarantees.as_ref()?;
     let since = guarantees.redundancy_lost_since.as_ref()?.0;
     let message = "the room tolerates fewer failures than declared: a chat node is catching up, or several chat nodes \
                    share a Kubernetes node. If this persists, run each chat node on a separate Kubernetes node";
-    Some(Finding { since: Some(since), ..Finding::problem("RedundancyLost", message.into()) })
+    let is_settling = room.true_condition(ROLLED_OUT).is_some_and(|rolled_out| {
+        now.duration_since(rolled_out.last_transition_time.0).abs() < REDUNDANCY_GRACE_PERIOD
+    });
+    let severity = if is_settling { Severity::Note } else { Severity::Problem };
+    Some(Finding { severity, since: Some(since), ..Finding::problem("RedundancyLost", message.into()) })
 }

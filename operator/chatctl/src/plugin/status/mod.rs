@@ -69,7 +69,8 @@ impl Overview {
     pub(super) fn new(room: &Room, pods: Option<&[Pod]>, now: Timestamp) -> Self {
         let stale_finding = findings::detect_stale_status(room, pods);
         let stale = stale_finding.is_some();
-        let findings: Vec<_> = stale_finding.into_iter().chain(findings::collect_findings(room)).collect();
+        let findings: Vec<_> =
+            stale_finding.into_iter().chain(findings::collect_findings(room, now)).collect();
         let node = |row: &NodeSummary| {
             let pod = pods.unwrap_or_default().iter().find(|pod| pod.name_any() == row.pod);
             let containers = pod.and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref());

@@ -3,7 +3,7 @@
 use contract::backup::format_size;
 use operator::{
     api::{Durability, Guarantees, PendingDeletion},
-    report::condition_types::{self, READY},
+    report::condition_types::{self, ARCHIVED, READY},
 };
 use serde_json::Value;
 
@@ -71,7 +71,7 @@ impl Overview {
             ),
             ("Clients", ready.map(|ready| ready.message.trim_start_matches("clients ").to_owned())),
             ("Guarantees", status.guarantees.as_ref().map(durability)),
-            ("Survives", status.guarantees.as_ref().map(tolerance)),
+            ("Survives", status.guarantees.as_ref().map(|guarantees| tolerance(guarantees, &self.spec))),
             ("Last failover", failover),
             ("Backups", Some(self.schedule().unwrap_or_else(|| "not configured: set spec.backup".into()))),
             (
@@ -90,12 +90,14 @@ impl Overview {
                 }),
             ),
             ("Next backup", status.next_backup_at.as_ref().map(|at| time(at.0))),
+            ("Log archive", self.log_archive()),
             (
                 "Other backups",
                 (!others.is_empty())
                     .then(|| format!("from earlier rooms or log histories: {}", others.join(", "))),
             ),
             ("Restored from", status.restore.as_ref().and_then(|restore| restore.backup.clone())),
+            ("Restored to", status.restore.as_ref().and_then(|restore| restore.time.clone())),
         ]
     }
 
@@ -121,6 +123,15 @@ impl Overview {
             text(&backup["schedule"]),
             text(&backup["timeZone"])
         ))
+    }
+
+    fn log_archive(&self) -> Option<String> {
+        let archived = condition_types::find(&self.status.conditions, ARCHIVED)?;
+        Some(if archived.status == "True" {
+            archived.message.trim_start_matches("the log archive is ").to_owned()
+        } else {
+            format!("{}, see below", archived.reason)
+        })
     }
 
     fn node_table(&self) -> Vec<String> {
@@ -205,8 +216,18 @@ fn durability(guarantees: &Guarantees) -> String {
     format!("total order per channel; an acknowledged message {kept}")
 }
 
-fn tolerance(guarantees: &Guarantees) -> String {
-    let now =
-        guarantees.tolerates.now.map_or_else(|| "unknown".to_owned(), |now| format_count(now, "failure"));
-    format!("{now} now, {} declared", guarantees.tolerates.declared)
+/// Describes the failures that the room survives. In a stateless room, the counts cover only the chat nodes.
+fn tolerance(guarantees: &Guarantees, spec: &Value) -> String {
+    let counts = |noun| {
+        let now =
+            guarantees.tolerates.now.map_or_else(|| "unknown".to_owned(), |now| format_count(now, noun));
+        format!("{now} now, {} declared", guarantees.tolerates.declared)
+    };
+    match single_entry(&spec["mode"]["stateless"]["store"]) {
+        None => counts("failure"),
+        Some(("managed", _)) => {
+            format!("no failure of the managed store, which is a single pod; {}", counts("chat node failure"))
+        }
+        Some(_) => format!("{}, while the store is available", counts("chat node failure")),
+    }
 }

@@ -55,6 +55,20 @@ async fn room_of_an_old_crd_is_neither_healthy_nor_written() {
 }
 
 #[tokio::test]
+async fn log_archive_is_a_problem_only_if_it_has_failed() {
+    let server = Server::start().await;
+    for (status, reason, exit_code) in
+        [("True", "ArchiveCurrent", 0), ("Unknown", "TakingBaseBackup", 0), ("False", "ArchiveFailed", 3)]
+    {
+        let mut room = room();
+        let conditions = room["status"]["conditions"].as_array_mut().unwrap();
+        conditions.push(condition("Archived", status, reason, "the details"));
+        server.set(ROOM, &room);
+        server.run("status lounge").await.expect(exit_code, &["Log archive", "the details"]);
+    }
+}
+
+#[tokio::test]
 async fn deadlines_are_shown() {
     let server = Server::start().await;
     let mut room = room();
@@ -127,6 +141,8 @@ async fn any_condition_is_shown_and_only_harmless_ones_leave_a_room_healthy() {
         ("Hibernated", "True", "Hibernated", 0),
         ("BackedUp", "False", "BackupSuspended", 3),
         ("DeletionPending", "True", "GracePeriod", 3),
+        ("CertificateExpiring", "True", "CertificateExpiresSoon", 0),
+        ("CertificateExpiring", "True", "CertificateExpired", 3),
     ] {
         set_conditions(&server, &[condition(type_, status, reason, "do this")]);
         server.run("status lounge").await.expect(code, &[type_, reason, "do this"]);
@@ -152,4 +168,29 @@ async fn text_from_the_cluster_does_not_control_the_terminal() {
         );
     }
     assert_eq!(server.run("status lounge -o json").await.json()["findings"][0]["message"], text);
+}
+
+#[tokio::test]
+async fn redundancy_may_settle_after_a_rollout() {
+    let server = Server::start().await;
+    let mut rolled_out = condition("RolledOut", "True", "Complete", "");
+    rolled_out["lastTransitionTime"] = jiff::Timestamp::now().to_string().into();
+    let mut room = room();
+    room["status"]["conditions"] = json!([condition("Ready", "True", "Serving", ""), rolled_out]);
+    room["status"]["guarantees"]["redundancyLostSince"] = "2026-01-01T00:00:00Z".into();
+    server.set(ROOM, &room);
+    server.run("status lounge").await.expect(0, &["Notes", "RedundancyLost"]);
+}
+
+#[tokio::test]
+async fn managed_store_is_shown_as_a_single_point_of_failure() {
+    let server = Server::start().await;
+    let mut room = room();
+    room["spec"]["mode"] = json!({"stateless": {"store": {"managed": {}}}});
+    room["status"]["guarantees"]["tolerates"] = json!({"declared": 1, "now": 1});
+    server.set(ROOM, &room);
+    server
+        .run("status lounge")
+        .await
+        .expect(0, &["no failure of the managed store", "1 chat node failure now"]);
 }

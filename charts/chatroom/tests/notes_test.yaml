@@ -5,25 +5,25 @@ tests:
   - it: shows how to get three nodes if no node may fail
     asserts:
       - matchRegexRaw:
-          pattern: 'kubectl --namespace chat patch chatroom lounge .*"nodeFailures":1.*"replicas":3'
+          pattern: '--set mode.stateful.tolerate.nodeFailures=1 --set replicas=3'
 
   - it: does not remove nodes
     set: {replicas: 5}
     asserts:
-      - matchRegexRaw: {pattern: 'patch chatroom lounge .*"nodeFailures":1'}
-      - notMatchRegexRaw: {pattern: '"replicas"'}
+      - matchRegexRaw: {pattern: 'nodeFailures=1'}
+      - notMatchRegexRaw: {pattern: 'replicas='}
 
   - it: is silent if a node may fail
     set:
       mode: {stateful: {tolerate: {nodeFailures: 1}}}
     asserts:
-      - notMatchRegexRaw: {pattern: patch chatroom}
+      - notMatchRegexRaw: {pattern: nodeFailures}
 
   - it: is silent if the room is stateless
     set:
       mode: {stateless: {store: {managed: {}}}}
     asserts:
-      - notMatchRegexRaw: {pattern: patch chatroom}
+      - notMatchRegexRaw: {pattern: nodeFailures}
 
   - it: says that the autoscaler replaces replicas
     set:

@@ -94,6 +94,7 @@ service: {}
 backup: null
   # schedule: "0 3 * * *"
   # keep: 14
+  # archive: {maxLag: 30s}   # archive the log continuously; `archive: {}` uses this default
   # encryption: {recipients: [age1…]}
   # to:
   #   s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}
@@ -104,6 +105,7 @@ restore: null
   # from: {s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}}
   # namespace: team       # namespace of the backed-up room; default: the release's namespace
   # room: lounge          # name of the backed-up room; default: the name of this room
+  # time: "2026-12-25T14:04:59+01:00"   # needs a log archive; default: the latest state
   # optional: true        # start empty if there is no backup
 
 # If true, the operator reports the room's status but makes no changes. The room keeps serving clients.

@@ -236,6 +236,25 @@ spec:
               backup:
                 description: Scheduled backups, to S3 or to a volume.
                 properties:
+                  archive:
+                    description: |-
+                      Continuous archiving of the room's log to the same destination, which allows a restore to any point in
+                      time. `archive: {}` enables it with the defaults. The Archived condition reports its state.
+                    properties:
+                      maxLag:
+                        default: 30s
+                        description: |-
+                          Longest time that an acknowledged message may take to reach the archive, from 5s to 1h. A lower value
+                          causes more uploads. If the lag exceeds it, the Archived condition becomes False, and the chat
+                          continues.
+                        maxLength: 12
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
+                          rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                    type: object
                   encryption:
                     description: |-
                       Public-key encryption of the backups. The room has no private key, so it cannot read them. If omitted,
@@ -280,7 +299,9 @@ spec:
                         1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   resources:
-                    description: CPU and memory of the backup pod. Defaults to the limits of a chat node.
+                    description: >-
+                      CPU and memory of the backup pod and of the log archiver. Defaults to the
+                      limits of a chat node.
                     properties:
                       limits:
                         additionalProperties:
@@ -321,7 +342,7 @@ spec:
                       rule: self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')
                   suspend:
                     default: false
-                    description: If true, no scheduled backups are started.
+                    description: If true, no scheduled backups are started. Log archiving continues.
                     type: boolean
                   timeZone:
                     default: Etc/UTC
@@ -463,9 +484,9 @@ spec:
                         description: An existing PersistentVolumeClaim.
                         properties:
                           claimName:
-                            description: >-
-                              Name of a PersistentVolumeClaim in the room's namespace. Only the pods that
-                              take or restore a backup mount it.
+                            description: |-
+                              Name of a PersistentVolumeClaim in the room's namespace. Only the log archiver and the pods that take or
+                              restore a backup mount it.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2344,8 +2365,9 @@ spec:
                 properties:
                   backup:
                     description: |-
-                      Name of the backup, as in `status.lastBackup.name` of the source room. Defaults to the latest backup.
-                      Required if the latest backup is incomplete.
+                      Name of the backup, as in `status.lastBackup.name` of the source room. Without `time`, exactly this
+                      backup is restored. Defaults to the latest backup and the log that was archived after it. Required if
+                      the latest backup is incomplete.
                     maxLength: 200
                     type: string
                     x-kubernetes-validations:
@@ -2479,9 +2501,9 @@ spec:
                         description: An existing PersistentVolumeClaim.
                         properties:
                           claimName:
-                            description: >-
-                              Name of a PersistentVolumeClaim in the room's namespace. Only the pods that
-                              take or restore a backup mount it.
+                            description: |-
+                              Name of a PersistentVolumeClaim in the room's namespace. Only the log archiver and the pods that take or
+                              restore a backup mount it.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2501,7 +2523,7 @@ spec:
                     default: false
                     description: |-
                       If true, the room starts empty when no backups are found. Any other error still blocks startup, and a
-                      backup that is selected by name must exist.
+                      backup that is selected by name or by time must exist.
                     type: boolean
                   privateKeyFrom:
                     description: |-
@@ -2565,6 +2587,21 @@ spec:
                     maxLength: 63
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
+                  time:
+                    description: |-
+                      Point in time to restore, in RFC 3339 format with a UTC offset, such as 2026-12-25T14:04:59+01:00. The
+                      source room's log archive must cover this time. If `backup` is set, the log is replayed from that backup.
+                    maxLength: 64
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        must be a valid date and time in RFC 3339 format, such as
+                        2026-12-25T14:04:59+01:00
+                      rule: >-
+                        self.trim().matches('(?i)^[0-9]{4}-[0-9]{2}-[0-9]{2}[T
+                        ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.,][0-9]{1,9})?)?( ?(Z|UTC|[-+][0-9]{2}(:?[0-9]{2})?))?$')
+                    - message: "is ambiguous without a UTC offset: append Z for UTC, or an offset such as +01:00"
+                      rule: "!self.trim().matches('(?i)^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.,][0-9]{1,9})?)?$')"
                 required:
                 - from
                 type: object
@@ -2740,12 +2777,13 @@ spec:
                   Conditions of the room.
                   
                   Ready and RolledOut are always present. StoreReachable is present in stateless rooms,
-                  BackedUp with `spec.backup`, and Restored with `spec.restore`. Hibernated is present with
-                  `spec.hibernated`, and replaces Ready once it is true.
+                  BackedUp with `spec.backup`, Archived with `spec.backup.archive`, and Restored with `spec.restore`.
+                  Hibernated is present with `spec.hibernated`, and replaces Ready once it is true.
                   
                   These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
                   MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
-                  DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
+                  CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted
+                  and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2817,7 +2855,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r9fa97780:
+                  r43d06e91:
                     default: true
                     description: Always true.
                     type: boolean
@@ -3017,6 +3055,19 @@ spec:
                   To move the room to a new ChatRoom, set the annotation chatroom.dev/identity on the new ChatRoom to
                   this room's ID.
                 type: string
+              lastArchiveGap:
+                description: Latest gap in the log archive since `spec.backup.archive` was set.
+                properties:
+                  after:
+                    description: Last archived time before the gap, in RFC 3339 format.
+                    type: string
+                  reason:
+                    description: Why the entries could not be archived.
+                    type: string
+                required:
+                - after
+                - reason
+                type: object
               lastBackup:
                 description: Latest backup that was verified and stored.
                 properties:
@@ -3250,6 +3301,21 @@ spec:
                       Whether the room started empty because the restore is optional and the backup
                       directory was empty.
                     type: boolean
+                  gap:
+                    description: >-
+                      Gap that prevented the restore from reaching the latest entries of the log
+                      archive, if any.
+                    properties:
+                      after:
+                        description: Last archived time before the gap, in RFC 3339 format.
+                        type: string
+                      reason:
+                        description: Why the entries could not be archived.
+                        type: string
+                    required:
+                    - after
+                    - reason
+                    type: object
                   historyPending:
                     description: |-
                       Whether the backup's message history still has to be transferred to the nodes. Applies only to rooms
@@ -3286,6 +3352,9 @@ spec:
                       Whether the room was restored from a backup. False if the room already had data
                       or no backup existed.
                     type: boolean
+                  time:
+                    description: Point in time to which the room was restored, in RFC 3339 format.
+                    type: string
                 required:
                 - restored
                 type: object

@@ -40,6 +40,7 @@ pub mod generate;
 pub mod health;
 pub mod jobs;
 pub mod lease;
+mod log_archive;
 pub mod managed_rooms;
 pub mod metrics;
 pub mod names;

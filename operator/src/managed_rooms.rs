@@ -2,11 +2,11 @@
 //! and the rollout queue for operator upgrades need this combined view.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use kube::runtime::reflector::Store;
+use kube::runtime::reflector::{ObjectRef, Store};
 
 use crate::{
     nodes::NodeMonitor,
@@ -63,6 +63,11 @@ impl ManagedRooms {
     /// unresponsive chat node are omitted.
     pub fn connections(&self) -> BTreeMap<(String, String), u32> {
         self.lock().values().flat_map(|caches| caches.node_monitor.connections_by_room()).collect()
+    }
+
+    /// Returns the lag of each room's log archive in seconds. Rooms whose lag is unknown are omitted.
+    pub fn archive_lags(&self) -> HashMap<ObjectRef<StoredRoom>, u64> {
+        self.lock().values().flat_map(|caches| caches.node_monitor.archive_lags_by_room()).collect()
     }
 
     /// Returns `true` if no rooms are registered, because this process is not the leader for any watched

@@ -8,16 +8,16 @@ use std::{
 };
 
 use jiff::Timestamp;
-use kube::ResourceExt;
+use kube::{ResourceExt, runtime::reflector::ObjectRef};
 use prometheus_client::{
     collector::Collector,
-    encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric},
+    encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet, EncodeMetric},
     metrics::{MetricType, counter::Counter, family::Family, gauge::ConstGauge, histogram::Histogram},
     registry::Registry,
 };
 
 use crate::{
-    api::ChatRoomStatus, managed_rooms::ManagedRooms, names::room_key, observe::StoredRoom,
+    api::ChatRoomStatus, log_archive, managed_rooms::ManagedRooms, names::room_key, observe::StoredRoom,
     outdated_crds::OutdatedCrds, report::condition_types,
 };
 
@@ -170,6 +170,7 @@ impl Collector for RoomCollector {
             ConstGauge::new(i64::from(connections)).encode(family.encode_family(&labels)?)?;
         }
         encode_conditions(&mut encoder, &rooms)?;
+        encode_archive_lags(&mut encoder, &rooms, managed_rooms)?;
         let help = "Unix time at which a ChatRoom's status was last checked; 0 if it was never checked";
         let times = status_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
         encode_room_gauge(
@@ -217,6 +218,24 @@ fn is_stopped(status: &ChatRoomStatus) -> bool {
             || hibernated.is_some_and(|hibernated| hibernated.status == "True"))
 }
 
+/// Encodes the lag of each running room that archives its log. An unknown lag is infinite, so that it exceeds
+/// any alert threshold.
+fn encode_archive_lags(
+    encoder: &mut DescriptorEncoder<'_>,
+    rooms: &[Arc<StoredRoom>],
+    managed_rooms: &ManagedRooms,
+) -> fmt::Result {
+    let lags = managed_rooms.archive_lags();
+    let help =
+        "Lag of a ChatRoom's log archive; infinite unless the archiver reports that it follows the log";
+    encode_room_gauge(encoder, "chatroom_operator_room_archive_lag_seconds", help, rooms, |stored| {
+        let has_archive = stored.0.as_ref().is_ok_and(|room| log_archive::max_lag(room).is_some());
+        let is_running = !status_of(stored).is_some_and(is_stopped);
+        let lag = lags.get(&ObjectRef::from_obj(stored)).copied().map(Duration::from_secs);
+        (has_archive && is_running).then(|| lag.map_or(f64::INFINITY, |lag| lag.as_secs_f64()))
+    })
+}
+
 fn encode_conditions(encoder: &mut DescriptorEncoder<'_>, rooms: &[Arc<StoredRoom>]) -> fmt::Result {
     let help = "Conditions of a ChatRoom, with one series per condition; the value is always 1";
     let mut family =
@@ -248,12 +267,12 @@ fn encode_status_gauge(
     encode_room_gauge(encoder, name, help, rooms, |stored| value(status_of(stored)?))
 }
 
-fn encode_room_gauge(
+fn encode_room_gauge<N: EncodeGaugeValue>(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,
     rooms: &[Arc<StoredRoom>],
-    value: impl Fn(&StoredRoom) -> Option<i64>,
+    value: impl Fn(&StoredRoom) -> Option<N>,
 ) -> fmt::Result {
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for stored in rooms {
@@ -291,6 +310,8 @@ mod tests {
         ] {
             let mut room = small_room();
             room.metadata.name = Some(name.into());
+            let backup = serde_json::json!({"to": {"volume": {"claimName": "backups"}}, "archive": {}});
+            room.spec.backup = serde_json::from_value(backup).unwrap();
             let ready = Condition {
                 type_: type_.into(),
                 status: status.into(),
@@ -318,6 +339,7 @@ mod tests {
             r#"chatroom_operator_room_connections{namespace="default",chatroom="shed"} 0"#,
             r#"chatroom_operator_room_condition{namespace="default",chatroom="attic",type="Ready",status="False",reason="VolumePending"} 1"#,
             r#"chatroom_operator_room_backup_deadline_timestamp_seconds{namespace="default",chatroom="lounge"} 60"#,
+            r#"chatroom_operator_room_archive_lag_seconds{namespace="default",chatroom="lounge"} inf"#,
             "chatroom_operator_rooms 4",
             "chatroom_operator_leader 1",
         ] {
@@ -327,6 +349,7 @@ mod tests {
             !text.contains(r#"room_connections{namespace="default",chatroom="attic""#),
             "the number of connections is unknown"
         );
+        assert!(!text.contains(r#"archive_lag_seconds{namespace="default",chatroom="den""#));
         drop(leadership);
         assert!(!metrics.text().contains("lounge"));
     }

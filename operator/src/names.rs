@@ -173,6 +173,13 @@ const BACKUP_APP: &str = "chat-backup";
 /// Label on the pods that take or restore a backup; its value is the room's name.
 pub const BACKUP_OF_LABEL: &str = "chatroom.dev/backup-of";
 
+/// Label on the pod of a log archiver, in addition to [`BACKUP_OF_LABEL`]; its value is the room's name.
+pub const ARCHIVER_OF_LABEL: &str = "chatroom.dev/archiver-of";
+
+/// Label on the pod of a log archiver that writes to a volume. Its value is a hash of the PVC's name, because
+/// the name may be too long for a label.
+pub const ARCHIVE_VOLUME_LABEL: &str = "chatroom.dev/archive-volume";
+
 /// Label that the Deployment controller sets on pods to distinguish the ReplicaSets of a Deployment.
 pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
 
@@ -330,6 +337,11 @@ pub fn backup_secret(room: &str, uid: &str) -> String {
 /// Returns the default name of the user-provided Secret with the tokens of the room's hooks.
 pub fn default_hooks_secret(room: &str) -> String {
     format!("{room}-hooks")
+}
+
+/// Returns the name of the log archiver's Deployment.
+pub fn archiver(room: &str) -> String {
+    format!("{room}-archiver")
 }
 
 pub fn restore_job(room: &str) -> String {

@@ -34,8 +34,10 @@ pub fn restore_result(chat_room: &ChatRoom, observed: &Observed) -> Option<Resto
         Some(run) if run.has_succeeded() => match run.report() {
             Some(Report::HasData) => Some(had_data),
             Some(Report::NoBackup) => Some(RestoreResult { began_empty: true, ..RestoreResult::default() }),
-            Some(Report::Restored { name, others }) => Some(RestoreResult {
+            Some(Report::Restored { name, time, gap, others }) => Some(RestoreResult {
                 backup: Some(name),
+                time,
+                gap: gap.map(Into::into),
                 others: OtherBackup::from_report(others),
                 history_pending: RestoreStage::from_job(&run.job) == RestoreStage::WithoutHistory,
                 ..restored

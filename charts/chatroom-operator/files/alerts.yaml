@@ -87,6 +87,23 @@ groups:
             condition BackedUp says why: `kubectl --namespace {{ $labels.namespace }} describe chatroom
             {{ $labels.chatroom }}`.
 
+      - alert: ChatRoomArchiveLagging
+        # The condition compares the lag with the room's own maxLag. Rooms that are stopped or being restored have
+        # no archiver.
+        expr: |-
+          max by (namespace, chatroom) (
+            chatroom_operator_room_condition{type="Archived", status!="True", reason!="Restoring"}
+          )
+          unless on (namespace, chatroom) chatroom_operator_room_ready{reason=~"ScaledToZero|Hibernated"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The log archive of room {{ $labels.chatroom }} is not current
+          description: >-
+            The latest messages of {{ $labels.namespace }}/{{ $labels.chatroom }} may be missing from its log archive, so
+            a restore could lose them. The condition Archived has the cause: `kubectl --namespace
+            {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
+
       - alert: ChatRoomHistoryLimited
         expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="HistoryLimited"})
         for: 15m

@@ -355,6 +355,32 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChatRoomBackupOverdue", chatroom="old"}', value: 1}
 
+  - name: log archives that fail for changing reasons, never start, are current, or are not expected to run
+    interval: 1m
+    input_series:
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="failing", type="Archived", status="False", reason="ArchiveLagging"}
+        values: 1x6 stale
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="failing", type="Archived", status="False", reason="ArchiveFailed"}
+        values: _x7 1x10
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="stuck", type="Archived", status="Unknown", reason="TakingBaseBackup"}
+        values: 1x20
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="new", type="Archived", status="Unknown", reason="Starting"}
+        values: _x9 1x10
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="well", type="Archived", status="True", reason="ArchiveCurrent"}
+        values: 1x20
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="copy", type="Archived", status="Unknown", reason="Restoring"}
+        values: 1x20
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="asleep", type="Archived", status="Unknown", reason="NoNodeKnows"}
+        values: 1x20
+      - series: chatroom_operator_room_ready{namespace="chat", chatroom="asleep", reason="Hibernated"}
+        values: 0x20
+    promql_expr_test:
+      - expr: count by (alertname, chatroom) (ALERTS{alertstate="firing", chatroom!=""})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="ChatRoomArchiveLagging", chatroom="failing"}', value: 1}
+          - {labels: '{alertname="ChatRoomArchiveLagging", chatroom="stuck"}', value: 1}
+
   - name: rooms that serve but lack a part, and one that is in a long rollout
     interval: 1m
     input_series:

@@ -39,6 +39,12 @@ tests:
       - notExists: {path: spec.global}
       - notExists: {path: spec.test}
 
+  - it: keeps an empty archive section, which turns on log archiving
+    set:
+      backup: {to: {volume: {claimName: backups}}, archive: {}}
+    asserts:
+      - equal: {path: spec.backup.archive, value: {}}
+
   - it: omits fields that are null
     set:
       chat: {motd: null}

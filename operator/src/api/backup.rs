@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{CaSource, DurationText, Resources, SecretSource};
+use super::{ArchiveGap, CaSource, DurationText, LogArchive, Resources, SecretSource, TimeText};
 
 /// Settings for scheduled backups of a running room.
 ///
@@ -35,9 +35,14 @@ pub struct Backup {
     #[schemars(length(min = 1, max = 100))]
     pub time_zone: String,
 
-    /// If true, no scheduled backups are started.
+    /// If true, no scheduled backups are started. Log archiving continues.
     #[serde(default)]
     pub suspend: bool,
+
+    /// Continuous archiving of the room's log to the same destination, which allows a restore to any point in
+    /// time. `archive: {}` enables it with the defaults. The Archived condition reports its state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<LogArchive>,
 
     /// Number of backups to retain. Lowering `keep` or `keepFor` takes effect only after
     /// `chat.deletionGracePeriod`. Backups from before a data loss, or from an earlier room with the same
@@ -60,7 +65,7 @@ pub struct Backup {
     #[serde(default = "default_timeout")]
     pub timeout: DurationText,
 
-    /// CPU and memory of the backup pod. Defaults to the limits of a chat node.
+    /// CPU and memory of the backup pod and of the log archiver. Defaults to the limits of a chat node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }
@@ -100,8 +105,9 @@ pub struct Restore {
     #[schemars(length(max = 63), regex(pattern = DNS_LABEL_PATTERN))]
     pub room: Option<String>,
 
-    /// Name of the backup, as in `status.lastBackup.name` of the source room. Defaults to the latest backup.
-    /// Required if the latest backup is incomplete.
+    /// Name of the backup, as in `status.lastBackup.name` of the source room. Without `time`, exactly this
+    /// backup is restored. Defaults to the latest backup and the log that was archived after it. Required if
+    /// the latest backup is incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -110,8 +116,13 @@ pub struct Restore {
     }]))]
     pub backup: Option<String>,
 
+    /// Point in time to restore, in RFC 3339 format with a UTC offset, such as 2026-12-25T14:04:59+01:00. The
+    /// source room's log archive must cover this time. If `backup` is set, the log is replayed from that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<TimeText>,
+
     /// If true, the room starts empty when no backups are found. Any other error still blocks startup, and a
-    /// backup that is selected by name must exist.
+    /// backup that is selected by name or by time must exist.
     #[serde(default)]
     pub optional: bool,
 
@@ -230,7 +241,8 @@ pub struct S3Bucket {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupVolume {
-    /// Name of a PersistentVolumeClaim in the room's namespace. Only the pods that take or restore a backup mount it.
+    /// Name of a PersistentVolumeClaim in the room's namespace. Only the log archiver and the pods that take or
+    /// restore a backup mount it.
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: String,
 }
@@ -310,6 +322,14 @@ pub struct RestoreResult {
     /// Name of the restored backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
+
+    /// Point in time to which the room was restored, in RFC 3339 format.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+
+    /// Gap that prevented the restore from reaching the latest entries of the log archive, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<ArchiveGap>,
 
     /// Backups in the same directory that come from a different room or data set than the restored backup.
     /// Only the latest backup from each source is listed. Set only if `spec.restore.backup` was omitted.

@@ -6,7 +6,7 @@
 //! it.
 //!
 //! `spec.rs` defines the top level of the spec, with one file per section: `mode.rs`, `node.rs` with
-//! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` and
+//! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` with `log_archive.rs`, and
 //! `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs` defines ChatExperiment.
 //! `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
 //! `crd_revision.rs` the detection of outdated CRDs.
@@ -21,6 +21,7 @@ mod experiment;
 mod experiment_arm;
 mod experiment_threshold;
 mod hook;
+mod log_archive;
 mod mode;
 mod network;
 mod node;
@@ -53,6 +54,7 @@ pub use experiment_arm::{
 };
 pub use experiment_threshold::Threshold;
 pub use hook::Hook;
+pub use log_archive::{ArchiveGap, LogArchive, TimeText};
 pub use mode::{
     CaSource, FaultTolerance, JetStreamStore, KeyRef, ManagedStore, Mode, PostgresStore, Retain,
     SecretSource, Stateful, Stateless, Storage, Store, ValkeyStore,

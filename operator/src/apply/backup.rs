@@ -1,6 +1,7 @@
 //! Writes and deletes the objects that take or restore backups.
 
 use k8s_openapi::api::{
+    apps::v1::Deployment,
     batch::v1::{CronJob, Job},
     core::v1::Service,
     networking::v1::NetworkPolicy,
@@ -14,7 +15,7 @@ impl Writer<'_> {
     /// Deletes obsolete backup and restore objects, then writes the desired ones.
     ///
     /// `backup_blocker` and `restore_blocker` each name a dependency that could not be written, if any. The
-    /// backup CronJob or the restore Job, respectively, is then not created.
+    /// backup CronJob and the archiver, or the restore Job, respectively, are then not created.
     pub(super) async fn apply_backup_plan(
         &mut self,
         plan: BackupPlan,
@@ -25,6 +26,7 @@ impl Writer<'_> {
         let BackupPlan {
             write,
             delete_cron_job,
+            delete_archiver,
             delete_service,
             delete_network_policy,
             delete_backup_job,
@@ -33,6 +35,9 @@ impl Writer<'_> {
         } = plan;
         if let Some(target) = &delete_cron_job {
             self.delete::<CronJob>("CronJob", target, DeleteParams::background()).await;
+        }
+        if let Some(target) = &delete_archiver {
+            self.delete::<Deployment>("Deployment", target, DeleteParams::background()).await;
         }
         if let Some(target) = &delete_service {
             self.delete::<Service>("Service", target, DeleteParams::default()).await;
@@ -51,7 +56,7 @@ impl Writer<'_> {
             // chat node writes concurrently with that pod.
             self.delete::<Job>("Job", target, DeleteParams::foreground()).await;
         }
-        let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
+        let BackupObjects { cron_job, archiver, service, network_policy, restore_job, restore_claim } = write;
         let policy =
             self.write(ObjectPurpose::Backup, network_policy, existing.network_policy.as_deref(), None).await;
         let service = self.write(ObjectPurpose::Backup, service, existing.service.as_deref(), None).await;
@@ -63,12 +68,12 @@ impl Writer<'_> {
             restore_blocker.or(policy.missing_name()).or(claim.missing_name()),
         )
         .await;
-        // An existing CronJob is never blocked: it starts pods regardless, and it must remain possible to
-        // suspend it.
-        let cron_job_blocker = backup_blocker
-            .or(policy.missing_name())
-            .or(service.missing_name())
-            .filter(|_| existing.cron_job.is_none());
+        // An existing CronJob or archiver is never blocked: it starts pods regardless, and it must remain
+        // possible to stop it.
+        let blocker = backup_blocker.or(policy.missing_name()).or(service.missing_name());
+        let cron_job_blocker = blocker.filter(|_| existing.cron_job.is_none());
         self.write(ObjectPurpose::Backup, cron_job, existing.cron_job.as_deref(), cron_job_blocker).await;
+        let archiver_blocker = blocker.filter(|_| existing.archiver.is_none());
+        self.write(ObjectPurpose::Archive, archiver, existing.archiver.as_deref(), archiver_blocker).await;
     }
 }

@@ -19,6 +19,8 @@ pub enum ObjectPurpose {
     /// The object is required to serve chat clients.
     Chat,
     Backup,
+    /// The object is needed only for log archiving.
+    Archive,
     /// The object is needed only for cluster maintenance, such as a PodDisruptionBudget. Clients do not
     /// notice if it is missing.
     Maintenance,

@@ -2,9 +2,9 @@
 
 use k8s_openapi::{
     api::core::v1::{
-        ConfigMapVolumeSource, KeyToPath, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-        PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
-        VolumeResourceRequirements,
+        ConfigMapVolumeSource, EmptyDirVolumeSource, KeyToPath, PersistentVolumeClaim,
+        PersistentVolumeClaimSpec, PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume,
+        VolumeMount, VolumeResourceRequirements,
     },
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
 };
@@ -72,6 +72,10 @@ fn config_map_items(volume: &str, config_map: &str, items: Option<Vec<KeyToPath>
 pub(super) fn claim(volume: &str, claim: &str) -> Volume {
     let source = PersistentVolumeClaimVolumeSource { claim_name: claim.into(), read_only: None };
     Volume { name: volume.into(), persistent_volume_claim: Some(source), ..Volume::default() }
+}
+
+pub(super) fn empty_dir(volume: &str) -> Volume {
+    Volume { name: volume.into(), empty_dir: Some(EmptyDirVolumeSource::default()), ..Volume::default() }
 }
 
 fn item(key: &str, file: &str) -> KeyToPath {

@@ -98,8 +98,14 @@ fn build_objects(room: &Room) -> Vec<Value> {
         store_network_policy,
         store_stateful_set,
     } = build::objects(room, &build_inputs);
-    let BackupObjects { cron_job, service, network_policy: backup_policy, restore_job, restore_claim } =
-        build::backup::objects(room, true);
+    let BackupObjects {
+        cron_job,
+        archiver,
+        service,
+        network_policy: backup_policy,
+        restore_job,
+        restore_claim,
+    } = build::backup::objects(room, true);
     let store = room.managed_store().map(|store| build::store_secret(room, store, "password"));
     let secrets = build::certificate_secrets(room, NOW).into_iter().chain(store).map(without_values);
     let objects = json!([
@@ -115,6 +121,7 @@ fn build_objects(room: &Room) -> Vec<Value> {
         store_network_policy.as_deref(),
         store_stateful_set.as_deref(),
         cron_job.as_deref(),
+        archiver.as_deref(),
         service.as_deref(),
         backup_policy.as_deref(),
         restore_job.as_deref(),

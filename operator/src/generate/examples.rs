@@ -51,7 +51,7 @@ pub(super) fn rooms() -> Vec<Example> {
         },
         Example {
             name: "backed-up",
-            description: "A room with nightly backups to S3.",
+            description: "A room with nightly backups and continuous log archiving to S3.",
             manifest: backed_up(),
         },
     ]
@@ -86,6 +86,7 @@ fn backed_up() -> Value {
         "backup": {
             "schedule": "0 3 * * *",
             "keep": 14,
+            "archive": {"maxLag": "30s"},
             "to": {"s3": {"bucket": "chat-backups", "region": "eu-central-1", "secretName": "chat-backups"}},
         },
     });

@@ -125,6 +125,7 @@ mod tests {
             task: tokio::spawn(async {}).abort_handle(),
             seen_since_relist: true,
             is_terminating: false,
+            max_archive_lag: None,
         };
         node_monitor.lock().insert("uid".into(), monitored_node);
         let node = tokio::spawn(async move {

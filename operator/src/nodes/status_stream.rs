@@ -163,6 +163,7 @@ mod tests {
             task: task.abort_handle(),
             seen_since_relist: true,
             is_terminating: false,
+            max_archive_lag: None,
         };
         node_monitor.lock().insert(UID.into(), monitored_node);
         (node_monitor, triggers, listener)

@@ -30,6 +30,10 @@ pub struct ObservedBackups {
     pub job_creation_error: Option<String>,
     /// The restore Job with its pods, if the Job exists.
     pub restore: Option<JobRun>,
+    /// The log archiver's pods. They are listed only while the archive is not known to be current.
+    pub archiver_pods: Vec<Pod>,
+    /// Whether the archiver is starting, failing or stopping, so that its pods have to be polled.
+    pub awaits_archiver: bool,
 }
 
 /// A Job with its pods.
@@ -61,6 +65,11 @@ impl JobRun {
 }
 
 impl ObservedBackups {
+    /// Returns whether the log archiver's Deployment exists and is not scaled to zero.
+    pub fn is_archiver_scaled_up(&self) -> bool {
+        self.objects.archiver.as_ref().is_some_and(|deployment| deployment.spec.replicas != Some(0))
+    }
+
     /// Returns whether a backup or restore Job is still running. The pods of these Jobs are not watched, so
     /// they have to be polled.
     pub fn is_running(&self) -> bool {
@@ -76,9 +85,11 @@ pub(super) async fn observe(
     let name = room.name_any();
     let (backup, restore) = (names::backup(&name), names::restore_job(&name));
     let has_backups = room.spec.backup.is_some();
+    let has_archive = room.spec.backup.as_ref().is_some_and(|backup| backup.archive.is_some());
     let is_restoring = crate::restore::is_pending(room);
     let objects = BackupObjects {
         cron_job: lookup.get_optional(&caches.cron_jobs, &backup, has_backups).await?,
+        archiver: lookup.get_optional(&caches.deployments, &names::archiver(&name), has_archive).await?,
         service: lookup.get_optional(&caches.services, &backup, has_backups || is_restoring).await?,
         network_policy: lookup
             .get_optional(&caches.network_policies, &backup, has_backups || is_restoring)
@@ -114,7 +125,15 @@ pub(super) async fn observe(
         job_creation_error = event.and_then(|event| event.message);
     }
     let awaits_job = awaited.is_some();
-    Ok(ObservedBackups { objects, runs, is_incomplete, awaits_job, job_creation_error, restore })
+    Ok(ObservedBackups {
+        objects,
+        runs,
+        is_incomplete,
+        awaits_job,
+        job_creation_error,
+        restore,
+        ..ObservedBackups::default()
+    })
 }
 
 /// Returns the scheduled time of a CronJob run that is due but has no Job yet. Returns `None` if there is no

@@ -9,7 +9,7 @@ use k8s_openapi::{
 };
 use kube::{Resource, ResourceExt};
 
-use super::{Target, changed_object, hibernation, retention};
+use super::{Target, archiver, changed_object, hibernation, retention};
 use crate::{
     build::{self, backup::BackupObjects},
     jobs,
@@ -25,6 +25,7 @@ const JOB_COMPLETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 pub struct BackupPlan {
     pub write: BackupObjects,
     pub delete_cron_job: Option<Target>,
+    pub delete_archiver: Option<Target>,
     pub delete_service: Option<Target>,
     pub delete_network_policy: Option<Target>,
     pub delete_backup_job: Option<Target>,
@@ -61,6 +62,9 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
         && !restore_blocks_startup(room, observed)
         && !hibernation::should_suspend_backups(room, observed, now);
     let mut desired = build::backup::objects(room, can_back_up);
+    if let Some(deployment) = desired.archiver.as_mut().map(Arc::make_mut) {
+        deployment.spec.replicas = Some(archiver::replicas(room, observed, replicas, now));
+    }
     if hibernation::should_stop_pods(room, observed, now) {
         desired.restore_job = None;
         desired.restore_claim = None;
@@ -103,6 +107,7 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
         observed.backups.runs.iter().find_map(|run| Some((run, replacement_job(run, current_cron_job?)?)));
     BackupPlan {
         delete_cron_job: deletion_target(desired.cron_job.as_ref(), found.cron_job.as_ref()),
+        delete_archiver: deletion_target(desired.archiver.as_ref(), found.archiver.as_ref()),
         delete_service: deletion_target(desired.service.as_ref(), found.service.as_ref()),
         delete_network_policy: deletion_target(
             desired.network_policy.as_ref(),
@@ -116,6 +121,7 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
         replacement_job: replaced.map(|(_, job)| job.into()),
         write: BackupObjects {
             cron_job: changed_object(desired.cron_job, mutations, found.cron_job.as_ref()),
+            archiver: changed_object(desired.archiver, mutations, found.archiver.as_ref()),
             service: changed_object(desired.service, mutations, found.service.as_ref()),
             network_policy: changed_object(desired.network_policy, mutations, found.network_policy.as_ref()),
             restore_job: desired.restore_job.filter(|_| may_restore),

@@ -7,12 +7,12 @@
 
 use std::sync::Arc;
 
-use contract::status::HibernateRequest;
+use contract::{duration::Span, status::HibernateRequest};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 
-use super::{rollout, storage};
+use super::{archiver, rollout, storage};
 use crate::{
     build::{self, Objects},
     jobs, names,
@@ -32,6 +32,8 @@ pub enum HibernationBlocker {
     TerminatingClaim(String),
     /// The named Job is still taking or restoring a backup.
     Job(String),
+    /// The log archive is not current, or the archiver is failing.
+    Archive,
 }
 
 /// A request that notifies a chat node that it is about to be stopped for hibernation.
@@ -43,15 +45,30 @@ pub struct HibernationNotice {
 }
 
 /// Returns what prevents the room from hibernating, or `None` if its pods can be stopped.
-pub fn find_blocker(observed: &Observed, now: Timestamp) -> Option<HibernationBlocker> {
+///
+/// `max_archive_lag` is `None` if no log archiver is expected to run.
+pub fn find_blocker(
+    observed: &Observed,
+    max_archive_lag: Option<Span>,
+    now: Timestamp,
+) -> Option<HibernationBlocker> {
     let mut all_pods = observed.pods.iter().chain(&observed.store_pods);
     if let Some(claim) = all_pods.find_map(|pod| storage::terminating_claim(pod, observed)) {
         return Some(HibernationBlocker::TerminatingClaim(claim.name_any()));
+    }
+    if max_archive_lag.is_some_and(|max_lag| archiver::blocks_hibernation(observed, max_lag)) {
+        return Some(HibernationBlocker::Archive);
     }
     // A backup that starts during hibernation does not wake the room.
     let backups = observed.backups.runs.iter().filter(|_| replicas_before_hibernation(observed).is_none());
     let run = backups.chain(&observed.backups.restore).find(|run| is_making_progress(run, now))?;
     Some(HibernationBlocker::Job(run.job.name_any()))
+}
+
+/// Returns the lag within which the log archive must be before the room hibernates. Returns `None` if the room
+/// does not archive its log, or will do so only after a restore.
+fn required_archive_lag(room: &Room) -> Option<Span> {
+    room.backup.as_ref()?.max_archive_lag.filter(|_| !room.is_restore_unrecorded)
 }
 
 /// Returns whether a backup or restore Job is running or about to start, and has had no failure.
@@ -74,7 +91,7 @@ fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
 /// until its pod template has been updated.
 pub(super) fn should_stop_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     if room.hibernated {
-        find_blocker(observed, now).is_none()
+        find_blocker(observed, required_archive_lag(room), now).is_none()
     } else {
         has_outdated_template(room, observed)
     }
@@ -95,7 +112,10 @@ fn has_outdated_template(room: &Room, observed: &Observed) -> bool {
 /// Returns whether to suspend the backup CronJob for hibernation. A new backup would either delay hibernation
 /// or find no running chat node.
 pub(super) fn should_suspend_backups(room: &Room, observed: &Observed, now: Timestamp) -> bool {
-    let stays_awake = matches!(find_blocker(observed, now), Some(HibernationBlocker::TerminatingClaim(_)));
+    let stays_awake = matches!(
+        find_blocker(observed, required_archive_lag(room), now),
+        Some(HibernationBlocker::TerminatingClaim(_) | HibernationBlocker::Archive)
+    );
     room.hibernated && !stays_awake
 }
 

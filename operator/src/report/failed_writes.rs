@@ -46,6 +46,13 @@ pub(super) fn describe_backup_errors(failed_writes: &[FailedWrite]) -> Option<St
     .filter(|text| !text.is_empty())
 }
 
+/// Describes the permanent error from writing the log archiver's Deployment, if there is one.
+pub(super) fn describe_archiver_errors(failed_writes: &[FailedWrite]) -> Option<String> {
+    permanent_errors(failed_writes)
+        .find(|write| write.purpose == ObjectPurpose::Archive)
+        .map(ToString::to_string)
+}
+
 fn permanent_errors(failed_writes: &[FailedWrite]) -> impl Iterator<Item = &FailedWrite> {
     let failed_transiently = |object: &String| {
         failed_writes

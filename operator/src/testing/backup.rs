@@ -17,13 +17,14 @@ impl Model {
         let BackupPlan {
             write,
             delete_cron_job,
+            delete_archiver,
             delete_service,
             delete_network_policy,
             delete_backup_job,
             replacement_job,
             delete_restore_job,
         } = plan;
-        let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
+        let BackupObjects { cron_job, archiver, service, network_policy, restore_job, restore_claim } = write;
         if let Some(job) = delete_backup_job {
             outcome.written.push("deleted Job".into());
             self.observed.backups.runs.retain(|run| job.name != run.job.name_any());
@@ -31,6 +32,7 @@ impl Model {
         }
         let (found, versions) = (&mut self.observed.backups.objects, &mut self.versions);
         found.cron_job.take_if(|_| delete_cron_job.is_some());
+        found.archiver.take_if(|_| delete_archiver.is_some());
         found.service.take_if(|_| delete_service.is_some());
         found.network_policy.take_if(|_| delete_network_policy.is_some());
         assert!(restore_job.is_none() || found.restore_job.is_none(), "the API server rejects a changed Job");
@@ -44,6 +46,7 @@ impl Model {
         if let Some(cron_job) = &mut found.cron_job {
             Arc::make_mut(cron_job).metadata.creation_timestamp = created.or(Some(Time(self.now)));
         }
+        apply_object(archiver, &mut found.archiver, versions, outcome);
         apply_object(service, &mut found.service, versions, outcome);
         apply_object(network_policy, &mut found.network_policy, versions, outcome);
         if restore_job.is_some() {

@@ -1,6 +1,6 @@
 //! Validates `spec.backup` and `spec.restore`.
 
-use contract::{age_keys, duration::Span};
+use contract::{age_keys, duration::Span, log_archive::MAX_LAG_RANGE};
 
 use super::{Defaults, ValidationErrors};
 use crate::{
@@ -18,6 +18,8 @@ pub struct Backup {
     pub spec: api::Backup,
     pub keep_for: Option<Span>,
     pub timeout: Span,
+    /// Maximum lag of the log archive. `None` if archiving is disabled.
+    pub max_archive_lag: Option<Span>,
     /// The age public keys with which backups are encrypted. Empty if encryption is disabled.
     pub recipients: Vec<String>,
     /// Label included in the file names of the room's backups. Retention deletes only backups with the same
@@ -50,6 +52,7 @@ pub(super) fn validate_backup(
     Some(Backup {
         keep_for: spec.keep_for.as_ref().map(|text| errors.parse_duration("spec.backup.keepFor", text)),
         timeout: errors.parse_bounded_duration("spec.backup.timeout", &spec.timeout, MAX_TIMEOUT),
+        max_archive_lag: spec.archive.as_ref().and_then(|archive| parse_max_lag(archive, errors)),
         recipients: spec
             .encryption
             .as_ref()
@@ -62,6 +65,17 @@ pub(super) fn validate_backup(
         grace_period,
         pending_retention_reduction: None,
     })
+}
+
+fn parse_max_lag(archive: &api::LogArchive, errors: &mut ValidationErrors) -> Option<Span> {
+    let (min, max) = MAX_LAG_RANGE.into_inner();
+    let problem = match archive.max_lag.0.parse() {
+        Ok(max_lag) if MAX_LAG_RANGE.contains(&max_lag) => return Some(max_lag),
+        Ok(max_lag) => format!("{max_lag} is out of range: choose a duration from {min} to {max}"),
+        Err(problem) => problem,
+    };
+    errors.add("spec.backup.archive.maxLag", problem);
+    None
 }
 
 #[allow(deprecated, reason = "`age-keygen` generates X25519 keys by default")]
@@ -95,6 +109,9 @@ fn backup_label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
 pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &mut ValidationErrors) {
     if let Some(restore) = &chat_room.spec.restore {
         check_location("spec.restore.from", &restore.from, chat_room, defaults, errors);
+        if let Some(Err(problem)) = restore.time.as_ref().map(api::TimeText::parse) {
+            errors.add("spec.restore.time", problem);
+        }
         if let Some(source) = &restore.private_key_from {
             check_private_key_secret(&source.secret_key_ref.name, chat_room, defaults, errors);
         }

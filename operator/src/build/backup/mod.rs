@@ -1,8 +1,10 @@
 //! Builders for the objects that take and restore a room's backups. Their pods run the chat node image.
 //!
-//! - `cron_job.rs` takes backups, and `restore.rs` restores them. Both use the pod template from `pod.rs`.
+//! - `cron_job.rs` takes backups, `archiver.rs` archives the log, and `restore.rs` restores both. They use the
+//!   pod template from `pod.rs`.
 //! - `service.rs` and `network_policy.rs` provide the pods' network access.
 
+mod archiver;
 mod cron_job;
 mod network_policy;
 pub mod pod;
@@ -13,6 +15,7 @@ use std::sync::Arc;
 
 use k8s_openapi::{
     api::{
+        apps::v1::Deployment,
         batch::v1::{CronJob, Job},
         core::v1::{PersistentVolumeClaim, Service},
         networking::v1::{NetworkPolicy, NetworkPolicyPeer},
@@ -30,6 +33,8 @@ pub use restore::RestoreStage;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupObjects {
     pub cron_job: Option<Arc<CronJob>>,
+    /// Deployment of the log archiver.
+    pub archiver: Option<Arc<Deployment>>,
     /// Headless Service through which backup pods reach the chat nodes' control ports.
     pub service: Option<Arc<Service>>,
     pub network_policy: Option<Arc<NetworkPolicy>>,
@@ -48,6 +53,7 @@ pub fn objects(room: &Room, can_back_up: bool) -> BackupObjects {
     let history_job = || Some(restore::history_job(room, room.pending_history_restore.as_ref()?).into());
     BackupObjects {
         cron_job: backup.map(|backup| cron_job::build(room, backup, can_back_up).into()),
+        archiver: archiver::deployment(room).map(Arc::new),
         service: room.has_backup_clients().then(|| service::build(room).into()),
         network_policy: has_policy.then(|| network_policy::build(room).into()),
         restore_job: restore.map(|restore| restore::job(room, restore).into()).or_else(history_job),

@@ -12,6 +12,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
+use super::archiver;
 use crate::{
     api::{BackupLocation, Resources},
     build::{node_pod, pod_overrides, security, volumes},
@@ -148,7 +149,12 @@ pub fn template(room: &Room, options: PodOptions<'_>) -> PodTemplateSpec {
         ..PodSpec::default()
     };
     let metadata = ObjectMeta { labels: Some(names::backup_pod_labels(&room.name)), ..ObjectMeta::default() };
-    pod_overrides::apply_to_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room)
+    let mut template =
+        pod_overrides::apply_to_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room);
+    if let BackupLocation::Volume(volume) = location {
+        archiver::add_volume_affinity(template.spec.get_or_insert_default(), volume);
+    }
+    template
 }
 
 /// Returns the default resource requests and limits of a backup or restore pod.

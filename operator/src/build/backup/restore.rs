@@ -25,6 +25,9 @@ use crate::{
 const STORE_WAIT_TIMEOUT: &str = "1m";
 const KEY_VOLUME: &str = "private-key";
 const KEY_DIRECTORY: &str = "/etc/chat-backup-key";
+/// Volume for the temporary files that the replay of a log archive writes.
+const SCRATCH_VOLUME: &str = "scratch";
+const SCRATCH_DIRECTORY: &str = "/tmp";
 const WITHOUT_HISTORY_FLAG: &str = "--without-history";
 const HISTORY_COMMAND: &str = "restore-history";
 
@@ -52,7 +55,9 @@ impl RestoreStage {
 }
 
 pub(super) fn job(room: &Room, restore: &Restore) -> Job {
-    let (mut sources, mounts) = node_pod::config_and_log_volumes(room);
+    let (mut sources, mut mounts) = node_pod::config_and_log_volumes(room);
+    sources.push(volumes::empty_dir(SCRATCH_VOLUME));
+    mounts.push(volumes::mount(SCRATCH_VOLUME, SCRATCH_DIRECTORY));
     sources.extend(room.volume().map(|_| volumes::claim(names::DATA_VOLUME, &first_claim_name(room))));
     let mut args = vec![
         "restore".to_owned(),
@@ -61,6 +66,8 @@ pub(super) fn job(room: &Room, restore: &Restore) -> Job {
         "--if-empty".to_owned(),
         format!("--wait={STORE_WAIT_TIMEOUT}"),
     ];
+    let time = restore.time.as_ref().map(|text| text.parse().expect("the time was validated"));
+    args.extend(time.map(|time| format!("--time={time}")));
     args.extend((restore.optional && restore.backup.is_none()).then(|| "--optional".to_owned()));
     args.extend(
         room.stateful().filter(|stateful| stateful.splits_history).map(|_| WITHOUT_HISTORY_FLAG.to_owned()),

@@ -46,7 +46,7 @@ pub(super) fn stateful_mode(failures: u8) -> Value {
     json!({"stateful": {"shards": 2, "tolerate": {"nodeFailures": failures}, "storage": {"size": "32Mi", "retain": "Delete"}}})
 }
 
-fn stateless_mode() -> Value {
+pub(super) fn stateless_mode() -> Value {
     json!({"stateless": {"shards": 2, "store": {"managed": {"size": "32Mi"}}}})
 }
 

@@ -53,6 +53,11 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
         "{mode: {stateful: {}}, restore: {from: {volume: {claimName: c}}, backup: latest}}",
         &["omit it to restore the latest"],
     ),
+    (
+        "{mode: {stateful: {}}, restore: {from: {volume: {claimName: c}}, time: 2026-12-25 14:05:00}}",
+        &["spec.restore.time", "ambiguous"],
+    ),
+    ("{mode: {stateful: {}}, restore: {from: {volume: {claimName: c}}, time: yesterday}}", &["RFC 3339"]),
     ("{mode: {stateful: {}}, chat: {motdd: hello}}", &["motdd"]),
 ];
 

@@ -1,0 +1,36 @@
+//! Checks that hibernation flushes the log archive, and that waking continues it.
+
+use anyhow::{Result, ensure};
+use clients::flood::connect_guest;
+use futures::future::try_join;
+use serde_json::json;
+
+use super::{Archive, WAIT_TIMEOUT, archiver_pods, delete_room, send_message, wait_archived, wait_restored};
+use crate::{
+    room::Room,
+    scenarios::scheduled_backup::{read_history, stateful_mode},
+};
+
+const LAST_MESSAGE: &str = "good night";
+
+pub(super) async fn hibernate_and_wake(archive: &Archive<'_>, room: Room<'_>) -> Result<()> {
+    let mut client = connect_guest(room.irc_addresses(&[]).await?[0], "sleeper").await?;
+    client.join("#lounge", WAIT_TIMEOUT).await?;
+    room.patch_spec(json!({"hibernated": true})).await?;
+    // The chat nodes keep serving for a few seconds after their pods have been deleted.
+    send_message(&mut client, "#lounge", LAST_MESSAGE).await?;
+    drop(client);
+    room.wait_condition("Hibernated", "True", &[], WAIT_TIMEOUT).await?;
+    ensure!(archiver_pods(room).await?.is_empty(), "the hibernated room {} has an archiver", room.name);
+
+    let name = format!("{}-asleep", room.name);
+    let copy = archive.restore(room, &name, stateful_mode(0), None).await?;
+    copy.wait_condition("Restored", "True", &[], WAIT_TIMEOUT).await?;
+
+    room.patch_spec(json!({"hibernated": false})).await?;
+    try_join(wait_restored(copy), wait_archived(room)).await?;
+    let history = read_history(copy, &[]).await?;
+    let has_last_message = history.iter().any(|(_, text)| text == LAST_MESSAGE);
+    ensure!(has_last_message, "the last message of {} was not archived before it hibernated", room.name);
+    delete_room(copy).await
+}

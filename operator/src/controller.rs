@@ -54,7 +54,7 @@ const REJECTED_OBJECT_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 const NEW_PVC_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while a backup or restore Job is running, or the log archiver is not healthy. Polling is needed
 /// because their pods are not watched.
-const RUNNING_JOB_REQUEUE_DELAY: Duration = Duration::from_secs(5);
+const UNWATCHED_POD_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Delay before retrying a request that a chat node rejected.
 const REJECTED_REQUEST_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Requeue delay while clients are being rebalanced between chat nodes.
@@ -215,8 +215,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         .then_some(REJECTED_OBJECT_REQUEUE_DELAY);
     let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
     let new_claims = observed.all_claims().any(is_new).then_some(NEW_PVC_REQUEUE_DELAY);
-    let has_unwatched_pods = observed.backups.is_running() || observed.backups.awaits_archiver;
-    let jobs = has_unwatched_pods.then_some(RUNNING_JOB_REQUEUE_DELAY);
+    let has_unwatched_pods = observed.backups.is_running() || observed.backups.should_poll_archiver;
+    let jobs = has_unwatched_pods.then_some(UNWATCHED_POD_REQUEUE_DELAY);
     let rejected_request = was_request_rejected.then_some(REJECTED_REQUEST_REQUEUE_DELAY);
     let rebalancing = is_rebalancing.then_some(REBALANCING_REQUEUE_DELAY);
     let refresh =

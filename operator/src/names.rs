@@ -200,6 +200,9 @@ pub const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
 /// Taint on a cordoned Kubernetes node, for example during `kubectl drain`.
 pub const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 
+/// Prefix of the taints that Kubernetes puts on an unhealthy or cordoned node.
+pub const NODE_CONDITION_TAINT_PREFIX: &str = "node.kubernetes.io/";
+
 /// Label with the revision of a pod's template. The StatefulSet controller sets it on pods.
 pub const REVISION_LABEL: &str = "controller-revision-hash";
 

@@ -114,8 +114,8 @@ pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
 /// Returns whether a terminating pod cannot be stopped because its Kubernetes node is not responding.
 ///
 /// Unlike [`is_lost`], this does not wait for the grace period, so it is suitable only for reporting. When a
-/// Kubernetes node becomes `NotReady`, its pods lose `Ready` but retain `ContainersReady`. A live kubelet
-/// causes that combination only for a readiness gate.
+/// Kubernetes node becomes `NotReady`, its pods lose `Ready` but retain `ContainersReady`. On a healthy
+/// Kubernetes node, that happens only if a readiness gate fails.
 pub fn is_stuck_terminating(pod: &Pod, now: Timestamp) -> bool {
     let awaits_gate = condition(pod, "Ready")
         .is_some_and(|ready| ready.reason.as_deref() == Some("ReadinessGatesNotReady"));

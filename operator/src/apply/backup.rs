@@ -14,8 +14,9 @@ use crate::{build::backup::BackupObjects, plan::backup::BackupPlan};
 impl Writer<'_> {
     /// Deletes obsolete backup and restore objects, then writes the desired ones.
     ///
-    /// `backup_blocker` and `restore_blocker` each name a dependency that could not be written, if any. The
-    /// backup CronJob and the archiver, or the restore Job, respectively, are then not created.
+    /// `backup_blocker` and `restore_blocker` each name a dependency that could not be written, if any.
+    /// `backup_blocker` prevents creating the CronJob and the archiver. `restore_blocker` prevents creating the
+    /// restore Job.
     pub(super) async fn apply_backup_plan(
         &mut self,
         plan: BackupPlan,

@@ -15,11 +15,11 @@ pub(super) async fn add_pods(client: &Client, room: &ChatRoom, observed: &mut Ob
         return Ok(());
     }
     let name = room.name_any();
-    let of_archiver = ListParams::default().labels(&format!("{}={name}", names::ARCHIVER_OF_LABEL));
-    let listed = Api::<Pod>::namespaced(client.clone(), &observed.namespace).list(&of_archiver).await;
+    let list_params = ListParams::default().labels(&format!("{}={name}", names::ARCHIVER_OF_LABEL));
+    let listed = Api::<Pod>::namespaced(client.clone(), &observed.namespace).list(&list_params).await;
     let listed =
         listed.map_err(|source| Error::read("pods of Deployment", &names::archiver(&name), source))?;
     backups.archiver_pods = listed.into_iter().filter(|pod| !pods::has_ended(pod)).collect();
-    backups.awaits_archiver = backups.is_archiver_scaled_up() || !backups.archiver_pods.is_empty();
+    backups.should_poll_archiver = backups.is_archiver_scaled_up() || !backups.archiver_pods.is_empty();
     Ok(())
 }

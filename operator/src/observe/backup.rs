@@ -33,7 +33,7 @@ pub struct ObservedBackups {
     /// The log archiver's pods. They are listed only while the archive is not known to be current.
     pub archiver_pods: Vec<Pod>,
     /// Whether the archiver is starting, failing or stopping, so that its pods have to be polled.
-    pub awaits_archiver: bool,
+    pub should_poll_archiver: bool,
 }
 
 /// A Job with its pods.

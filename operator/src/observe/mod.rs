@@ -103,11 +103,26 @@ impl Observed {
         self.claims.iter().chain(&self.store_claim)
     }
 
-    /// Returns whether `pod` is unschedulable, and its volume is on a Kubernetes node that is not known to
-    /// accept pods.
+    /// Returns whether `pod` is unschedulable because of the Kubernetes node that holds its volume.
+    ///
+    /// If that Kubernetes node may be healthy, the cause could instead be the pod's template, such as a huge
+    /// memory request. The pod then counts as stranded only if a ready pod has the same template.
     pub fn is_stranded(&self, pod: &Pod) -> bool {
-        let host = self.volume_hosts.get(&names::pvc(&pod.name_any()));
-        host.is_some_and(|host| host.state != KubernetesNodeState::Schedulable)
+        let Some(host) = self.volume_hosts.get(&names::pvc(&pod.name_any())) else { return false };
+        match &host.state {
+            KubernetesNodeState::Schedulable => false,
+            KubernetesNodeState::Gone => true,
+            KubernetesNodeState::Tainted { taint }
+                if taint.starts_with(names::NODE_CONDITION_TAINT_PREFIX) =>
+            {
+                true
+            }
+            KubernetesNodeState::Tainted { .. } | KubernetesNodeState::Forbidden => {
+                let revision = pod.labels().get(names::REVISION_LABEL);
+                let mut ready = self.pods.iter().filter(|other| pods::is_ready(other));
+                ready.any(|other| other.labels().get(names::REVISION_LABEL) == revision)
+            }
+        }
     }
 
     /// Returns whether `pod` is a ready endpoint of `service`.

@@ -65,9 +65,9 @@ pub fn find_blocker(
     Some(HibernationBlocker::Job(run.job.name_any()))
 }
 
-/// Returns the lag within which the log archive must be before the room hibernates. Returns `None` if the room
+/// Returns the maximum archive lag at which the room may hibernate. Returns `None` if the room
 /// does not archive its log, or will do so only after a restore.
-fn required_archive_lag(room: &Room) -> Option<Span> {
+fn max_lag_for_hibernation(room: &Room) -> Option<Span> {
     room.backup.as_ref()?.max_archive_lag.filter(|_| !room.is_restore_unrecorded)
 }
 
@@ -91,7 +91,7 @@ fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
 /// until its pod template has been updated.
 pub(super) fn should_stop_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     if room.hibernated {
-        find_blocker(observed, required_archive_lag(room), now).is_none()
+        find_blocker(observed, max_lag_for_hibernation(room), now).is_none()
     } else {
         has_outdated_template(room, observed)
     }
@@ -113,7 +113,7 @@ fn has_outdated_template(room: &Room, observed: &Observed) -> bool {
 /// or find no running chat node.
 pub(super) fn should_suspend_backups(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     let stays_awake = matches!(
-        find_blocker(observed, required_archive_lag(room), now),
+        find_blocker(observed, max_lag_for_hibernation(room), now),
         Some(HibernationBlocker::TerminatingClaim(_) | HibernationBlocker::Archive)
     );
     room.hibernated && !stays_awake

@@ -85,8 +85,8 @@ fn delete_stuck_pod(
 ///
 /// A rollout updates pods from the highest ordinal down, and waits while any pod is unready. It deadlocks if
 /// a pod with a lower ordinal cannot become ready with the old template. Recreating the StatefulSet discards
-/// the old template. While a pod on a dead Kubernetes node rules that out, the template's ControllerRevision
-/// is deleted instead.
+/// the old template. The StatefulSet cannot be recreated while a pod is stuck terminating. In that case, the
+/// step deletes the old ControllerRevision.
 fn resolve_deadlock(
     set: &StatefulSet,
     view: &StatefulView<'_>,

@@ -53,7 +53,8 @@ pub(super) fn history_damaged_condition(
     );
     let message = format!(
         "some messages cannot be read, because history is damaged: {}. A stateful room repairs the damage \
-         if another node has an intact copy. If this condition persists, restore a complete backup, or give \
+         if another node has an intact copy. The condition clears only while all members are running. \
+         If this condition persists, restore a complete backup, or give \
          up the damaged blocks permanently, which requires all nodes to be running the same version: run \
          {give_up}",
         described.join(", ")

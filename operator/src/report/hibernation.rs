@@ -152,7 +152,7 @@ impl<'a> Hibernation<'a> {
                 ReasonAndMessage::new(condition_types::PAUSED, "the room will wake once spec.paused is false")
             }
             Phase::Hibernated => {
-                let patch = r#"--type merge --patch '{"spec":{"hibernated":false}}'"#;
+                let patch = r#"--type merge --patch '{"spec":{"hibernated":null}}'"#;
                 let wake = kubectl_command(
                     &self.observed.namespace,
                     &format!("patch chatroom {} {patch}", self.chat_room.name_any()),

@@ -165,11 +165,12 @@ impl Archiver<'_> {
         };
         let is_lagging = match report.phase {
             ArchiverPhase::Archiving => true,
+            // The first base backup of a large room is expected to take long.
+            ArchiverPhase::TakingBaseBackup if report.last_gap.is_none() => false,
             // The lag of a new archiver includes the time that it has waited for the chat nodes.
-            ArchiverPhase::Starting => {
+            ArchiverPhase::Starting | ArchiverPhase::TakingBaseBackup => {
                 report.lag_seconds > self.max_lag.as_secs() && self.is_report_overdue()
             }
-            ArchiverPhase::TakingBaseBackup => false,
         };
         let message = format!(
             "the log archive is more than {} behind the room: see {logs}. If the archiver is too slow, raise \
@@ -222,7 +223,7 @@ impl Archiver<'_> {
         let (reason, message) = if restore::is_pending(self.chat_room) {
             (condition_types::RESTORING, "archiving will start once the room has been restored")
         } else if !self.has_serving_nodes {
-            (condition_types::NO_NODE_KNOWS, "there is nothing to archive while no chat node is serving")
+            (condition_types::NO_NODE_KNOWS, "the archive's lag is unknown, because no chat node is serving")
         } else if self.report.is_some_and(|report| report.phase == ArchiverPhase::TakingBaseBackup) {
             (
                 condition_types::TAKING_BASE_BACKUP,

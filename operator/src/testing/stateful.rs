@@ -283,7 +283,10 @@ impl Model {
                 "state": {"waiting": {"reason": "ImagePullBackOff", "message": "not found"}},
             }]});
             self.observed.nodes.insert(uid, NodeView::Unreachable("its pod is not running".into()));
-            if has_bad_image(pod) {
+            // This image stands for any template that fits on no Kubernetes node.
+            if image.as_deref() == Some("bad:unschedulable") {
+                self.make_unschedulable(pod);
+            } else if has_bad_image(pod) {
                 self.set_pod_status(pod, &waiting);
             }
             return;
@@ -317,7 +320,7 @@ impl Model {
         json!({"type": "Ready", "status": status, "lastTransitionTime": since})
     }
 
-    /// Marks a pod as unschedulable, because its volume is on a Kubernetes node that is down.
+    /// Marks a pod as unschedulable, for example because its volume is on a Kubernetes node that is down.
     fn make_unschedulable(&mut self, pod: &Pod) {
         let before = pod.status.as_ref().and_then(|status| status.conditions.as_ref()?.first().cloned());
         let unschedulable = before.filter(|condition| condition.status == "False");

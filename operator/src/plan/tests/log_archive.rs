@@ -307,3 +307,15 @@ fn restore_reports_its_time_and_archiving_starts_after_the_history() {
     assert_condition(&model, RESTORED, "True", &format!("its state at {time}; the log archive has a gap"));
     assert_eq!(archiver(&model)["replicas"], 1);
 }
+
+#[test]
+fn slow_base_backup_after_a_gap_counts_as_lag() {
+    let mut model = archived(small_room());
+    let gap = json!({"after": "2027-01-15T07:00:00.250Z", "reason": "it fell behind"});
+    for (lag_seconds, expected) in [(30, "Unknown TakingBaseBackup"), (31, "False ArchiveLagging")] {
+        report(&mut model, json!({"phase": "takingBaseBackup", "lagSeconds": lag_seconds, "lastGap": gap}));
+        model.now += SignedDuration::from_mins(3);
+        model.settle();
+        assert_condition(&model, ARCHIVED, expected, "it fell behind");
+    }
+}

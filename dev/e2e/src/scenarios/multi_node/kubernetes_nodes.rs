@@ -92,9 +92,13 @@ async fn drain_and_check_budget(world: &World, pod: &str, node: usize) -> Result
             Err(error) => return Err(error.context("a drain failed for an unexpected reason")),
         }
     }
-    multi_node_room(world)
-        .wait_condition("Reconciling", "True", &[pod, &name, "uncordon"], WAIT_TIMEOUT)
-        .await
+    // The remedy moves from `Reconciling` to `Ready` once the pod has been replaced.
+    let room = multi_node_room(world);
+    let remedy = [pod, &name, "uncordon"];
+    tokio::select! {
+        result = room.wait_condition("Reconciling", "True", &remedy, WAIT_TIMEOUT) => result,
+        result = room.wait_condition("Ready", "True", &remedy, WAIT_TIMEOUT) => result,
+    }
 }
 
 pub(in crate::scenarios) async fn stateful_room_loses_a_kubernetes_node_for_good(

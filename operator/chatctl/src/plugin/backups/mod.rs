@@ -91,7 +91,7 @@ impl Listing {
                     other.newest.taken_at.clone(),
                 ]
             });
-            lines.extend([String::new(), "Other directories there have backups:".into()]);
+            lines.extend([String::new(), "The same destination has backups of these rooms:".into()]);
             lines.extend(output::format_table(
                 ["NAMESPACE", "ROOM", "BACKUPS", "NEWEST"],
                 &rows.collect::<Vec<_>>(),

@@ -300,3 +300,33 @@ fn pod_with_a_broken_previous_template_is_updated_despite_a_dead_kubernetes_node
     model.fail_host("host-3");
     assert_finishes_rollout(&mut model);
 }
+
+#[test]
+fn volume_on_a_dead_kubernetes_node_blocks_no_rollout_of_a_namespaced_operator() {
+    let mut model = started(4);
+    model.can_read_nodes = false;
+    scale(&mut model, 3);
+    model.settle();
+    model.fail_host("host-3");
+    scale(&mut model, 4);
+    assert_finishes_rollout(&mut model);
+}
+
+#[test]
+fn unschedulable_template_is_not_mistaken_for_a_dead_kubernetes_node() {
+    let mut model = started(3);
+    model.can_read_nodes = false;
+    // The pod is then replaced before it counts as stuck, which would give it the previous template back.
+    stateful(&mut model, |stateful| stateful.replace_after = contract::duration::Span::from_secs(30).into());
+    let set_image_and_count_unready = |model: &mut Model, image: Option<&str>| {
+        model.edit(|spec| spec.node.image = image.map(Into::into));
+        for _ in 0..8 {
+            model.settle();
+            model.now += SignedDuration::from_secs(35);
+        }
+        model.live_pods().filter(|pod| !crate::pods::is_ready(pod)).count()
+    };
+    assert_eq!(set_image_and_count_unready(&mut model, Some("bad:unschedulable")), 1, "the rollout stops");
+    assert_eq!(set_image_and_count_unready(&mut model, None), 0);
+    assert_eq!(members(&model), ["lounge-0", "lounge-1", "lounge-2"]);
+}

@@ -191,7 +191,7 @@ pub fn read(
 
 /// Returns whether `error` comes from the disk or the download, and not from decoding the file.
 fn is_storage_failure(error: &io::Error) -> bool {
-    error.raw_os_error().is_some() || error.get_ref().is_some_and(|cause| cause.is::<StorageError>())
+    error.raw_os_error().is_some() || matches!(error.get_ref(), Some(cause) if cause.is::<StorageError>())
 }
 
 fn read_tar(

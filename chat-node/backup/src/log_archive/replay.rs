@@ -15,10 +15,10 @@ use super::{Cut, EncodedEntry, EntryBatch, ShardProgress};
 /// The reason why a batch cannot be replayed. The message is worded to follow the name of a log file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// The state is unchanged.
+    /// The batch has another data ID or lineage than the state. Nothing was applied.
     #[error("belongs to another room or timeline")]
     Foreign,
-    /// The state is unchanged.
+    /// Entries are missing between the state and the batch. Nothing was applied.
     #[error("starts after entries that are not in the archive")]
     MissingEarlierEntries,
     #[error("cannot be replayed: {0}")]

@@ -2,13 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use chat_backup::log_archive::{BaseBackup, Cut, MAX_CLOCK_SKEW, Timeline, TimelineName, time_from_ms};
+use chat_backup::log_archive::{BaseBackup, MAX_CLOCK_SKEW, Timeline, TimelineName, time_from_ms};
+use jiff::Timestamp;
 use tokio::{
     sync::{SetOnce, mpsc},
     task, time,
 };
 
-use super::{Archiver, Setup, destination::Upload, health::Activity};
+use super::{
+    Archiver, Setup,
+    destination::{RETRY_INTERVAL, Upload},
+    health::Activity,
+};
 use crate::backup::create::{StoredBackup, take_backup};
 
 /// Delay before the first attempt. Names have a precision of one second, and a backup belongs to a timeline
@@ -34,7 +39,7 @@ impl Archiver {
         let mut needs_backup = timeline.base.is_none();
         loop {
             if needs_backup {
-                let Some(base) = self.take_base_backup_with_retries(&timeline.start, has_ended).await else {
+                let Some(base) = self.take_base_backup_with_retries(timeline, has_ended).await else {
                     return;
                 };
                 record(Some(base)).await;
@@ -51,17 +56,17 @@ impl Archiver {
         }
     }
 
-    /// Retries with exponential backoff. Returns `None` if `has_ended` is set before an attempt succeeds.
+    /// Takes a base backup, retrying with exponential backoff. Returns `None` if `has_ended` is set first.
     async fn take_base_backup_with_retries(
         &self,
-        start: &Cut,
+        timeline: &Timeline,
         has_ended: &SetOnce<()>,
     ) -> Option<BaseBackup> {
         let mut delay = INITIAL_DELAY;
         while time::timeout(delay, has_ended.wait()).await.is_err() {
             let setup = Arc::clone(&self.setup);
-            let start = start.clone();
-            let attempt = task::spawn_blocking(move || take_base_backup(&setup, &start));
+            let timeline = timeline.clone();
+            let attempt = task::spawn_blocking(move || take_base_backup(&setup, &timeline));
             match attempt.await.expect("a backup does not panic") {
                 Ok(base) => {
                     tracing::info!(backup = base.name, "stored a base backup");
@@ -84,28 +89,41 @@ impl Archiver {
             let setup = Arc::clone(&self.setup);
             let listed =
                 task::spawn_blocking(move || setup.storage.backups()).await.expect("listing does not panic");
-            // The uploads report an unreachable destination.
-            if listed.is_ok_and(|backups| !backups.iter().any(|backup| timeline.precedes(backup))) {
-                return;
+            match listed {
+                Ok(backups) => {
+                    self.health.on_success(Activity::Listing);
+                    if !backups.iter().any(|backup| timeline.precedes(backup)) {
+                        return;
+                    }
+                }
+                Err(error) => {
+                    self.health.on_failure(Activity::Listing, error.to_string());
+                    time::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
             }
             time::sleep(self.setup.max_lag * CHECK_INTERVAL_FACTOR).await;
         }
     }
 }
 
-/// Takes a backup, and checks that a timeline that starts at `start` can be replayed on top of it.
-fn take_base_backup(setup: &Setup, start: &Cut) -> Result<BaseBackup, String> {
+/// Takes a backup, and checks that `timeline` can be replayed on top of it.
+fn take_base_backup(setup: &Setup, timeline: &Timeline) -> Result<BaseBackup, String> {
+    if Timestamp::now() < timeline.name.started_at() + INITIAL_DELAY {
+        return Err("the clock was set back to before the start of the timeline".to_owned());
+    }
     let Setup { arguments, recipients, storage, .. } = setup;
     let nodes = arguments.node_client().map_err(|error| error.to_string())?;
     let stored = take_backup(&nodes, &**storage, arguments.label.as_ref(), recipients.as_ref(), |_| {});
     let StoredBackup { name, cut, newest_entry_ms, .. } = stored.map_err(|error| error.reason)?;
-    if !cut.covers(start) {
+    if !cut.covers(&timeline.start) {
         return Err("the room's log has started a new lineage".to_owned());
     }
     if name.is_incomplete {
         tracing::warn!(backup = %name, "the base backup lacks damaged history, so a restore must select it by name");
     }
-    // A shard's time does not go back, so it can be in the future after a clock was wrong.
+    // Shard times are monotonic, so they stay ahead after a fast clock is corrected. Use the backup's own time in
+    // that case.
     let time = Some(time_from_ms(newest_entry_ms))
         .filter(|time| time.duration_since(name.taken_at) <= MAX_CLOCK_SKEW);
     Ok(BaseBackup { name: name.to_string(), time: time.unwrap_or(name.taken_at + Duration::from_secs(1)) })

@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{Archiver, health::Activity};
 
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which an operation that is still running is reported as a problem.
 const SLOW_OPERATION_THRESHOLD: Duration = Duration::from_secs(10);
 

@@ -20,6 +20,8 @@ const MAX_PROBLEM_CHARS: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Activity {
     Storing,
+    /// Checking that the destination still has a backup.
+    Listing,
     Fetching,
     BaseBackup,
 }
@@ -66,6 +68,11 @@ impl Health {
         Heartbeat { status, archived: state.archived.clone() }
     }
 
+    /// Returns the latest moment up to which all acknowledged changes can be restored.
+    pub(super) fn restorable_until(&self) -> Instant {
+        self.0.borrow().restorable_until
+    }
+
     pub(super) fn phase(&self) -> ArchiverPhase {
         self.0.borrow().phase
     }
@@ -87,7 +94,9 @@ impl Health {
     pub(super) fn confirm(&self, cut: &Cut, time: Instant) {
         let mut state = self.0.borrow_mut();
         let is_stored = state.archived.as_ref().is_some_and(|archived| archived.has_same_events(cut));
-        if is_stored && state.phase != ArchiverPhase::TakingBaseBackup {
+        let has_backup = state.phase != ArchiverPhase::TakingBaseBackup
+            && !state.problems.contains_key(&Activity::Listing);
+        if is_stored && has_backup {
             state.phase = ArchiverPhase::Archiving;
             state.restorable_until = state.restorable_until.max(time);
         }

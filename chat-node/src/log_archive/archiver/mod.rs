@@ -142,7 +142,8 @@ impl Archiver {
         while let Some(timeline) = next {
             let started_at = Instant::now();
             let Some(gap) = self.archive_timeline(&timeline).await? else { break };
-            if started_at.elapsed() > MAX_OVERLOAD_PAUSE {
+            let has_kept_up_for_long = self.health.restorable_until() > started_at + MAX_OVERLOAD_PAUSE;
+            if has_kept_up_for_long {
                 overload_pause = Duration::ZERO;
             }
             self.health.on_gap(&gap);
@@ -161,7 +162,7 @@ impl Archiver {
         gap: ArchiveGap,
         overload_pause: &mut Duration,
     ) -> Timeline {
-        // This manifest records the gap at the destination, so it is stored before any pause.
+        // Store a manifest now, so that the gap is recorded even if the archiver stops during the pause.
         let timeline = self.start_timeline(Some(gap)).await;
         if !timeline.start.has_same_lineages(&previous.start) {
             return timeline;

@@ -158,6 +158,11 @@ fn a_deleted_destination_gets_a_new_base_backup() {
     let mut ann = join_lounge(&node, "ann");
     wait_until_archived(backups.path(), say(&mut ann, "before"));
     fs::remove_dir_all(&backups).unwrap();
+    fs::write(&backups, "not a directory").unwrap();
+    wait_for_status(&node, "the idle archiver notices", |status| {
+        status.problem.is_some() && status.lag_seconds > 5
+    });
+    fs::remove_file(&backups).unwrap();
     wait_until_archived(backups.path(), say(&mut ann, "after"));
     assert_eq!(restored_history(backups.path(), None), ["before", "after"]);
 }

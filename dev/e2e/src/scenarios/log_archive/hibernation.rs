@@ -21,7 +21,12 @@ pub(super) async fn hibernate_and_wake(archive: &Archive<'_>, room: Room<'_>) ->
     send_message(&mut client, "#lounge", LAST_MESSAGE).await?;
     drop(client);
     room.wait_condition("Hibernated", "True", &[], WAIT_TIMEOUT).await?;
-    ensure!(archiver_pods(room).await?.is_empty(), "the hibernated room {} has an archiver", room.name);
+    // The object of a pod that has exited can remain for a moment.
+    for pod in archiver_pods(room).await? {
+        let phase = pod["status"]["phase"].as_str().unwrap_or_default();
+        let has_exited = matches!(phase, "Succeeded" | "Failed");
+        ensure!(has_exited, "the archiver of the hibernated room {} is {phase}", room.name);
+    }
 
     let name = format!("{}-asleep", room.name);
     let copy = archive.restore(room, &name, stateful_mode(0), None).await?;

@@ -19,6 +19,10 @@ use tungstenite::{Message, WebSocket, protocol::Role};
 pub use crate::accounts::identity_provider::fuzz_target::identity_token;
 use crate::{
     accounts::scram_hash,
+    files::{
+        file_name, media_type,
+        range::{self, RequestedRange},
+    },
     hooks,
     listeners::{
         forwarded, http,
@@ -38,6 +42,22 @@ pub fn hook_payload(input: &[u8]) {
     assert!(!text.trim().is_empty());
     assert!(text.len() <= multiline::MAX_BYTES && text.split('\n').count() <= multiline::MAX_LINES);
     assert!(text.chars().all(|c| !c.is_control() || "\n\t\x02\x1d".contains(c)), "{text:?}");
+}
+
+/// Fuzzes the headers of uploads and downloads. Whatever is derived from them must be a valid header value.
+pub fn file_headers(input: &[u8]) {
+    let header = http::decode_header_text(input);
+    let name = file_name::from_content_disposition(&header).unwrap_or_default();
+    assert!(!name.contains(['/', '\\']) && !name.contains(char::is_control), "{name:?}");
+    let content_type = media_type::choose(&header, &name);
+    for value in
+        [file_name::to_url_segment(&name), file_name::to_content_disposition("inline", &name), content_type]
+    {
+        assert!(value.bytes().all(|byte| matches!(byte, b' '..=b'~')), "{value:?}");
+    }
+    if let RequestedRange::Partial(range) = range::parse(&header, 1_000) {
+        assert!(range.start < range.end && range.end <= 1_000, "{range:?}");
+    }
 }
 
 /// Fuzzes the WebSocket frame decoder.

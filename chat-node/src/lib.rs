@@ -11,7 +11,7 @@
 //! - `memory/mod.rs` keeps the process within its memory limit.
 //! - `accounts/mod.rs` and `certificates/mod.rs` load the accounts and certificates that administrators
 //!   provide.
-//! - `hooks/mod.rs` serves incoming webhooks.
+//! - `hooks/mod.rs` serves incoming webhooks, and `files/mod.rs` serves file uploads.
 //! - `backup/mod.rs` and `check.rs` implement the subcommands `backup`, `backups`, `restore` and `check`.
 
 mod accounts;
@@ -21,6 +21,7 @@ mod certificates;
 mod check;
 pub mod cli;
 mod config;
+mod files;
 mod startup;
 // Gated on debug builds rather than on a test-only Cargo feature, which would make Cargo build the crate
 // twice.

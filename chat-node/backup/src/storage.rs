@@ -11,9 +11,9 @@ use crate::{listing::Listing, name::BackupName};
 
 mod disk;
 mod s3;
-mod s3_client;
+pub mod s3_client;
 mod s3_download;
-mod s3_error;
+pub mod s3_error;
 mod s3_http;
 
 /// Maximum number of file names listed in an error message.

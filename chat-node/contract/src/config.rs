@@ -19,6 +19,7 @@ use crate::{
     deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
     deny_unknown_fields,
     duration::Span,
+    files::Files,
     hooks::Hook,
     sign_in_rules::SignInRule,
 };
@@ -60,6 +61,9 @@ pub struct NodeConfig {
     /// Incoming webhooks, at most 100. They are served on the web listeners. Requires feature level 6.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<Hook>,
+    /// Enables file uploads on the web listeners. Requires feature level 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<Files>,
     /// Highest feature level (version of the log format) that this node allows the room to use. Set it to
     /// keep a rollback to an older release possible. If omitted, the room moves to the highest level that all
     /// nodes support. The level never decreases.
@@ -98,6 +102,7 @@ impl NodeConfig {
             hide_addresses: default.hide_addresses,
             chat: default.chat,
             hooks: default.hooks,
+            files: default.files,
             resume_window: default.resume_window,
             telemetry: Telemetry { level: default.telemetry.level, format: self.telemetry.format },
             ..self.clone()
@@ -526,6 +531,7 @@ impl Default for NodeConfig {
             hide_addresses: true,
             chat: ChatSettings::default(),
             hooks: Vec::new(),
+            files: None,
             feature_level: None,
             resume_window: Span::from_secs(300),
             drain_deadline: Span::from_secs(30),
@@ -592,6 +598,7 @@ mod tests {
             "featureLevel",
             "accounts",
             "hooks",
+            "files",
             "keepChannels",
         ] {
             assert!(

@@ -39,3 +39,6 @@ pub const KEPT_CHANNELS: u16 = 6;
 /// First feature level (log format version) that supports the channel mode `H`, which restricts `@here` and
 /// `@channel`.
 pub const RESTRICTED_BROADCASTS: u16 = 6;
+
+/// First feature level (log format version) that supports file uploads.
+pub const FILES: u16 = 6;

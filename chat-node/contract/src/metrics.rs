@@ -53,5 +53,10 @@ pub const CERTIFICATE_NOT_AFTER_SECONDS: &str = "chat_certificate_not_after_seco
 /// Counter of requests to incoming webhooks, labeled by `hook` (its name, or empty if the token is unknown) and
 /// `result`.
 pub const HOOK_REQUESTS: &str = "chat_hook_requests";
+/// Counter of file uploads and downloads, with the labels `operation` and `result`.
+pub const FILE_REQUESTS: &str = "chat_file_requests";
+pub const FILES: &str = "chat_files";
+pub const FILE_BYTES: &str = "chat_file_bytes";
+pub const FILE_STORAGE_UP: &str = "chat_file_storage_up";
 /// Gauge of the log archive's lag in seconds. It is absent unless an archiver has reported to the node recently.
 pub const ARCHIVE_LAG_SECONDS: &str = "chat_archive_lag_seconds";

@@ -7,7 +7,7 @@ use crate::{
         MAX_TOLERATED_FAILURES, MAX_WORKERS,
     },
     duration::{MAX_SECONDS, Span},
-    feature_level, hooks,
+    feature_level, files, hooks,
 };
 
 /// The key, minimum and maximum of each numeric setting.
@@ -53,6 +53,7 @@ const DURATION_RANGES: &[(&str, u64, u64)] = &[
     ("limits.pingAfter", 1, 86_400),
     ("limits.pongWithin", 1, 86_400),
     ("chat.history.maxAge", 1, MAX_SECONDS),
+    ("files.cleanupInterval", 1, files::MAX_CLEANUP_INTERVAL.as_secs()),
 ];
 
 /// Returns the minimum and maximum of a numeric setting such as `limits.commandBurst`, or `None` if `key` has

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     damage::DamagedChunk,
     deletion::PendingDeletions,
+    files::FilesStatus,
     history_size::HistorySize,
     hooks::HookProblem,
     log_archive::ArchiverStatus,
@@ -224,6 +225,9 @@ pub struct NodeStatus {
     /// The status of the room's log archiver. `None` unless an archiver has reported to this node recently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archiver: Option<Box<ArchiverStatus>>,
+    /// The status of file uploads. `None` if they are not configured, or if the node does not support them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Box<FilesStatus>>,
     pub shards: Vec<ShardStatus>,
     /// Number of clients that the draining node has yet to move to other nodes.
     pub draining_remaining: u32,

@@ -3,6 +3,7 @@
 mod accounts;
 mod channel;
 mod credentials;
+mod file;
 mod hook;
 mod identity_provider;
 mod message;
@@ -20,6 +21,7 @@ pub use self::{
     credentials::{
         Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,
     },
+    file::{FileCommand, FileId, FileOwner, FileReservation},
     hook::{HookMessage, HookRate, IdempotencyKey},
     identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
@@ -72,6 +74,7 @@ impl Command {
                 return NotificationLevel::SINCE;
             }
             Self::Directory(DirectoryCommand::SetPreference { .. }) => return Preference::SINCE,
+            Self::Directory(DirectoryCommand::File(_)) => return FileCommand::SINCE,
             Self::Directory(
                 DirectoryCommand::ForgetAccount { .. } | DirectoryCommand::AnnounceAway { .. },
             ) => {
@@ -405,6 +408,7 @@ pub enum DirectoryCommand {
         preference: Preference,
         is_set: bool,
     },
+    File(FileCommand),
 }
 
 impl DirectoryCommand {

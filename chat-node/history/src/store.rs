@@ -216,7 +216,7 @@ impl SegmentStore {
     /// remote read failed.
     pub(crate) fn with_retries<T>(
         &self,
-        read: impl Fn() -> Result<T, HistoryError>,
+        mut read: impl FnMut() -> Result<T, HistoryError>,
     ) -> Result<T, HistoryError> {
         let mut tries = 0;
         loop {

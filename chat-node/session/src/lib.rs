@@ -54,14 +54,19 @@ pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
 pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
-pub use sign_in::rules::{SignInRules, UserAttribute};
+pub use sign_in::{
+    http::{HttpAuthError, HttpCredentials},
+    rules::{SignInRules, UserAttribute},
+};
 pub use types::{
-    ClientInfo, ConnectionId, Counters, DeclaredModes, Framing, Now, Random, SessionConfig, StrictTransport,
+    ClientInfo, ConnectionId, Counters, DeclaredModes, FileHost, Framing, Now, Random, SessionConfig,
+    StrictTransport,
 };
 pub use worker::{
     StopReason, Worker,
     accept_queue::AcceptQueue,
     backlog::MemoryPressure,
+    files::{FileCommandError, FileCommandResult},
     history_job::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
     hooks::{HookPost, HookResult},
     job_owner::JobOwner,

@@ -102,12 +102,21 @@ pub struct SessionConfig {
     pub offline_messages: bool,
     /// Whether a channel that an account creates is registered and kept, unless the client requests otherwise.
     pub keep_channels: bool,
+    /// `None` if file uploads are off.
+    pub file_host: Option<FileHost>,
     /// Accounts whose owners may become server operators.
     pub server_operators: Vec<String>,
     /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.
     pub channel_operators: BTreeMap<String, Vec<String>>,
     /// The modes enforced on each configured channel, keyed by case-folded channel name.
     pub channel_modes: BTreeMap<String, DeclaredModes>,
+}
+
+/// The settings for file uploads that are advertised to clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileHost {
+    pub upload_url: String,
+    pub max_file_bytes: u64,
 }
 
 /// The modes that the configuration enforces on a channel.

@@ -13,8 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chat_session::{ProviderUser, TokenJob};
+use chat_session::{JobOwner, ProviderUser, TokenJob};
 use contract::{config, sign_in_rules::may_contain_email};
+use tokio::sync::oneshot;
 
 use self::{policy::Policy, provider::ProviderMetadata};
 use crate::worker::{fair_pool::FairPool, password_hasher::ReplyTo, pool::WorkerCommand};
@@ -45,7 +46,9 @@ const PROVIDER_UNAVAILABLE_MESSAGE: &str =
 
 /// A handle to the thread pool that verifies tokens. The threads exit when the last handle is dropped.
 #[derive(Clone)]
-pub(crate) struct TokenVerifier(Option<Arc<FairPool<(TokenJob, ReplyTo)>>>);
+pub(crate) struct TokenVerifier(Option<Arc<FairPool<Task>>>);
+
+type Task = Box<dyn FnOnce(&IdentityProvider) + Send>;
 
 impl TokenVerifier {
     /// Starts the verifier threads. Starts none if no identity provider is configured.
@@ -56,18 +59,33 @@ impl TokenVerifier {
             // Fetch the keys early, so that a configuration error is logged before the first sign-in.
             move || drop(provider.metadata(None))
         };
-        let run = move |(job, reply_to): (TokenJob, ReplyTo)| {
-            let user = provider.authenticate(job.token());
-            reply_to.send(WorkerCommand::TokenVerified(job.finish(user)));
-        };
+        let run = move |task: Task| task(&provider);
         let pool = FairPool::start("identity-provider", VERIFIER_THREAD_COUNT, fetch_keys, run)?;
         Ok(Self(Some(Arc::new(pool))))
     }
 
+    /// Verifies the token of an IRC client, and sends the result to its worker.
     pub(crate) fn verify(&self, job: TokenJob, reply_to: &ReplyTo) {
-        if let Some(pool) = &self.0 {
-            pool.submit(job.owner.clone(), (job, reply_to.clone()));
-        }
+        let Some(pool) = &self.0 else { return };
+        let (owner, reply_to) = (job.owner.clone(), reply_to.clone());
+        let task = move |provider: &IdentityProvider| {
+            let user = provider.authenticate(job.token());
+            reply_to.send(WorkerCommand::TokenVerified(job.finish(user)));
+        };
+        pool.submit(owner, Box::new(task));
+    }
+
+    /// Verifies the token of an HTTP request. Returns `None` if no identity provider is configured.
+    pub(crate) async fn authenticate(
+        &self,
+        owner: JobOwner,
+        token: String,
+    ) -> Option<Result<ProviderUser, String>> {
+        let (reply, user) = oneshot::channel();
+        self.0
+            .as_ref()?
+            .submit(owner, Box::new(move |provider| _ = reply.send(provider.authenticate(&token))));
+        user.await.ok()
     }
 }
 

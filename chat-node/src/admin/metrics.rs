@@ -5,10 +5,11 @@ use std::{fmt, sync::Arc, sync::atomic::Ordering};
 use chat_log::log::LogStatus;
 use contract::metrics::{
     ACKNOWLEDGE_SECONDS, ARCHIVE_LAG_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS,
-    CONNECTIONS_CLOSED, DELIVERIES, EARLY_DISCONNECTS, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS,
-    HISTORY_FULL_SHARDS, HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS,
-    LATE_DELIVERIES, LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY,
-    RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
+    CONNECTIONS_CLOSED, DELIVERIES, EARLY_DISCONNECTS, FILE_BYTES, FILE_REQUESTS, FILE_STORAGE_UP, FILES,
+    FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS, HISTORY_MAX_BYTES,
+    HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES, LOG_BYTES,
+    LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ,
+    RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
     collector::Collector,
@@ -56,6 +57,7 @@ impl Collector for NodeCollector {
         self.encode_connections(&mut encoder, &totals)?;
         self.encode_messages(&mut encoder, &totals)?;
         self.encode_hooks(&mut encoder)?;
+        self.encode_files(&mut encoder)?;
         self.encode_history(&mut encoder)?;
         self.encode_sessions(&mut encoder, &totals)?;
         self.encode_latencies(&mut encoder, &totals)?;
@@ -154,6 +156,34 @@ impl NodeCollector {
                 let labels = [("hook", hook.as_str()), ("result", result)];
                 ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Encodes the metrics of uploaded files, if uploads are on and the storage has been checked.
+    fn encode_files(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let Some(status) = self.0.files_status().filter(|status| status.is_checked) else { return Ok(()) };
+        for (name, help, value) in [
+            (FILES, "Uploaded files in the room", status.count),
+            (FILE_BYTES, "Size of the room's files, as counted against its limit", status.bytes),
+            (
+                FILE_STORAGE_UP,
+                "1 while the node can use the file storage",
+                status.storage_problem.is_none().into(),
+            ),
+        ] {
+            let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
+            encode_single(encoder, (name, help, MetricType::Gauge), &gauge)?;
+        }
+        let mut family = encoder.encode_descriptor(
+            FILE_REQUESTS,
+            "Uploads and downloads of files",
+            None,
+            MetricType::Counter,
+        )?;
+        for ((operation, result), count) in self.0.files.request_counts() {
+            let labels = [("operation", operation), ("result", result)];
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
     }

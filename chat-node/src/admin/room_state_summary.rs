@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chat_session::{BackgroundJobs, Worker};
 use chat_state::{
     channels::{ChannelShard, history::TrimmedMessages},
-    directory::DataId,
+    directory::{DataId, FileTotals},
     ids::{Index, Position, ShardId},
 };
 use contract::{deletion::PendingDeletions, history_size::HistorySize, status::ManagedAccountsStatus};
@@ -31,6 +31,7 @@ pub(crate) struct StateSummary {
     pub(crate) history: HistorySize,
     pub(crate) trimmed_messages: TrimmedMessages,
     pub(crate) data_id: Option<DataId>,
+    pub(crate) files: FileTotals,
     /// Number of simultaneous node failures that the room should tolerate. See
     /// [`BackgroundJobs::tolerated_failures`].
     pub(crate) tolerated_failures: Option<u16>,
@@ -63,6 +64,7 @@ impl StateSummary {
             },
             trimmed_messages: channels.iter().map(ChannelShard::trimmed_messages).sum(),
             data_id: directory.data_id(),
+            files: directory.files().totals().clone(),
             tolerated_failures: background_jobs.tolerated_failures(worker),
             shards: std::iter::once((ShardId::DIRECTORY, directory.index(), directory.position()))
                 .chain(shards)
@@ -87,6 +89,7 @@ impl StateSummary {
                 trimmed_messages: _,
                 // The data ID appears together with a new feature level, which is compared.
                 data_id: _,
+                files: _,
                 tolerated_failures,
                 shards: _,
                 warnings: _,

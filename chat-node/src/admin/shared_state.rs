@@ -16,6 +16,7 @@ use chat_raft::control::Control;
 use chat_state::ids::{Index, MemberId, ShardId};
 use contract::{
     config::{LogConfig, NodeConfig},
+    files::FilesStatus,
     status::{NodeState, NodeStatus, ShardStatus},
 };
 use tokio::sync::watch;
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use crate::{
     admin::{damaged_history, measured_disk::FlushHistogram, room_state_summary::StateSummary},
     certificates::Certificates,
+    files::FileService,
     hooks::Hooks,
     listeners::admission::Admission,
     log_archive::feed::ArchiveFeed,
@@ -54,6 +56,7 @@ pub(crate) struct SharedState {
     pub(crate) admission: Arc<Admission>,
     pub(crate) certificates: Certificates,
     pub(crate) hooks: Hooks,
+    pub(crate) files: FileService,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) segments: Arc<chat_history::SegmentStore>,
     pub(crate) archive_feed: Arc<ArchiveFeed>,
@@ -161,6 +164,12 @@ impl SharedState {
         self.published.lock().summary.clone()
     }
 
+    /// Returns `None` if file uploads are off.
+    pub(crate) fn files_status(&self) -> Option<FilesStatus> {
+        let config = Arc::clone(&self.config.borrow());
+        config.files.as_ref().map(|files| self.files.status(files, &self.state_summary().files))
+    }
+
     pub(crate) fn status(&self) -> NodeStatus {
         let PhaseAndSummary { phase, summary: state_summary } = self.published.lock().clone();
         let log = self.log.status();
@@ -169,6 +178,7 @@ impl SharedState {
             self.read_only_reason(&log).or(self.overload_reason().map(str::to_owned)),
         );
         let connections = self.worker_pool.connections();
+        let files = self.files_status().map(Box::new);
         NodeStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             member: format!("{:016x}", self.member.0),
@@ -198,6 +208,7 @@ impl SharedState {
             managed_accounts: state_summary.warnings.managed_accounts.clone().map(Box::new),
             hook_problems: self.hooks.problems(),
             archiver: self.archive_feed.archiver_status().map(Box::new),
+            files,
             shards: state_summary
                 .shards
                 .iter()

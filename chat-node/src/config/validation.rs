@@ -29,6 +29,7 @@ pub(super) fn validate(config: &NodeConfig) -> Result<(), (String, String)> {
     check_accounts(config)?;
     check_chat(config)?;
     check_hooks(config)?;
+    check_files(config)?;
     check_duration("drainDeadline", config.drain_deadline)?;
     check_duration("resumeWindow", config.resume_window)
 }
@@ -338,8 +339,35 @@ fn check_hooks(config: &NodeConfig) -> Result<(), (String, String)> {
         check_range(&key("messagesPerMinute"), hook.messages_per_minute.into())?;
         check_range(&key("burst"), hook.burst.into())?;
     }
-    let has_web_listener = config.listeners.web.is_some() || config.listeners.webs.is_some();
-    ensure(count == 0 || has_web_listener, "hooks", || {
+    if count == 0 { Ok(()) } else { require_web_listener(config, "hooks") }
+}
+
+fn check_files(config: &NodeConfig) -> Result<(), (String, String)> {
+    let Some(files) = &config.files else { return Ok(()) };
+    files.validate().map_err(|invalid| (format!("files.{}", invalid.key), invalid.problem))?;
+    check_duration("files.cleanupInterval", files.cleanup_interval)?;
+    match (&files.directory, &files.s3) {
+        (Some(_), Some(_)) => Err((
+            format!("files.directory{KEY_SEPARATOR}files.s3"),
+            "are both set: remove one of them".to_owned(),
+        )),
+        (Some(directory), None) => ensure(!directory.as_os_str().is_empty(), "files.directory", || {
+            "must be the path of a directory".to_owned()
+        }),
+        (None, Some(s3)) => {
+            ensure(!s3.bucket.is_empty() && !s3.bucket.contains(['/', ':', ' ']), "files.s3.bucket", || {
+                "must be the name of a bucket, without s3:// or a prefix".to_owned()
+            })
+        }
+        (None, None) => ensure(matches!(config.log, LogConfig::Local { .. }), "files", || {
+            "need storage that all nodes share: set files.s3 or files.directory".to_owned()
+        }),
+    }?;
+    require_web_listener(config, "files")
+}
+
+fn require_web_listener(config: &NodeConfig, key: &str) -> Result<(), (String, String)> {
+    ensure(config.listeners.web.is_some() || config.listeners.webs.is_some(), key, || {
         "are served on the web listeners, which are off: turn on listeners.web or listeners.webs".to_owned()
     })
 }

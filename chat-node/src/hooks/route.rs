@@ -49,10 +49,7 @@ pub(crate) async fn handle_request(request: Request<Incoming>, shared_state: &Sh
         None => Err(Outcome::InvalidToken),
     };
     hooks.count_request(hook.as_ref(), &outcome);
-    if !body.is_end_stream() {
-        // Closing a socket with unread data causes a TCP reset, which would hide the response from the sender.
-        tokio::spawn(timeout(DISCARD_TIMEOUT, async move { while let Some(Ok(_)) = body.frame().await {} }));
-    }
+    http::discard_body(body, DISCARD_TIMEOUT);
     outcome.response()
 }
 

@@ -29,7 +29,7 @@ use crate::{
     accounts::identity_provider::{IdentityProvider, sign_in},
     admin::shared_state::SharedState,
     certificates::Certificate,
-    hooks,
+    files, hooks,
     listeners::{
         ClientListeners, IrcEndpoint, WebEndpoint,
         admission::{Admission, Permit, RejectReason, Slot},
@@ -90,6 +90,9 @@ impl Acceptor {
                 runtime.spawn(accept_web(listener, Arc::clone(admission), Arc::new(context)));
             }
         }
+        // These tasks share their connections to S3 with the request handlers, and so their runtime.
+        runtime.spawn(files::monitor::run(Arc::clone(shared_state)));
+        runtime.spawn(files::cleanup::run(Arc::clone(shared_state)));
         let thread = std::thread::Builder::new().name("acceptor".to_owned()).spawn(move || {
             // An error means that the sender was dropped, which is the signal to stop.
             let _: Result<(), _> = runtime.block_on(closed);
@@ -223,12 +226,15 @@ async fn respond<C: UpgradableConnection>(
         web::add_security_headers(&mut response);
         return response;
     }
-    let provider = web.identity_provider.as_ref().map(|provider| provider.host());
-    let room_info = || RoomInfo::from_config(&web.shared_state.config.borrow(), provider);
     let origins = OriginPolicy {
         allowed: &web.allowed_origins,
         is_proxied: web.trusted_proxies.contains(peer.address),
     };
+    if files::route::subpath(request.uri().path()).is_some() {
+        return files::route::handle_request(request, client.address, origins, &web.shared_state).await;
+    }
+    let provider = web.identity_provider.as_ref().map(|provider| provider.host());
+    let room_info = || RoomInfo::from_config(&web.shared_state.config.borrow(), provider);
     let (response, framing) = match web::handle_request(&request, origins, room_info) {
         RequestOutcome::Respond(response) => return response,
         RequestOutcome::Upgrade(response, framing) => (response, framing),

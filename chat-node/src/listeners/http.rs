@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{
     Request, Response, StatusCode,
-    body::Incoming,
+    body::{Body as _, Incoming},
     header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue},
     server::conn::http1,
     service::service_fn,
@@ -61,6 +61,28 @@ where
         .serve_connection(TokioIo::new(stream), service);
     // Slow clients are disconnected.
     let _ = tokio::time::timeout(SINGLE_REQUEST_TIMEOUT, served).await;
+}
+
+/// Reads and discards the rest of a request's body in the background, for at most `timeout`.
+///
+/// Closing a socket with unread data causes a TCP reset, which would hide the response from the client.
+pub(crate) fn discard_body(mut body: Incoming, timeout: Duration) {
+    if !body.is_end_stream() {
+        tokio::spawn(tokio::time::timeout(
+            timeout,
+            async move { while let Some(Ok(_)) = body.frame().await {} },
+        ));
+    }
+}
+
+/// Decodes text from a header as UTF-8, or else as ISO 8859-1, which HTTP libraries traditionally send.
+pub(crate) fn decode_header_text(bytes: &[u8]) -> String {
+    str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
+}
+
+/// Converts text that consists of printable ASCII characters to a header value.
+pub(crate) fn ascii_header(text: String) -> HeaderValue {
+    HeaderValue::try_from(text).expect("the text is printable ASCII")
 }
 
 pub(crate) fn full_body(body: impl Into<Bytes>) -> Body {

@@ -39,6 +39,10 @@ pub(crate) struct MemoryBudget {
     pub(crate) low_memory_output_bytes: usize,
     /// Maximum size of the latest log entries that the node retains for an archiver.
     pub(crate) archive_buffer_bytes: usize,
+    /// Maximum number of concurrent file uploads. Each buffers 1 MiB.
+    pub(crate) max_uploads: usize,
+    /// Maximum number of concurrent file downloads. Each buffers up to about 1 MiB of the response from S3.
+    pub(crate) max_downloads: usize,
 }
 
 /// The cgroup's memory limit at startup, or `u64::MAX` if there is none.
@@ -105,6 +109,8 @@ impl MemoryBudget {
             lag_limit_bytes: to_usize((limit / 8).min(64 * MIB)),
             low_memory_output_bytes: to_usize((limit / 32 / workers).max(4 * MIB)),
             archive_buffer_bytes: to_usize(limit / 32),
+            max_uploads: to_usize(limit / 16 / MIB).max(12),
+            max_downloads: to_usize(limit / 8 / MIB).max(16),
         };
         #[cfg(debug_assertions)]
         if std::env::var_os("CHAT_TEST_SMALL_SEGMENTS").is_some() {

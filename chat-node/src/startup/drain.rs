@@ -62,7 +62,10 @@ pub(crate) async fn drain(
     tracing::info!(connections, per_second_and_worker = per_second, "draining");
     shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second });
 
-    while shared_state.worker_pool.connections() > 0 && Instant::now() < end {
+    // File transfers may finish too, but a slow transfer must leave time for flushing the log archive.
+    let transfers_end = Instant::now() + time / 2;
+    let has_transfers = || shared_state.files.has_transfers() && Instant::now() < transfers_end;
+    while (shared_state.worker_pool.connections() > 0 || has_transfers()) && Instant::now() < end {
         tokio::select! {
             () = time::sleep(POLL_INTERVAL) => {}
             () = &mut second_signal, if !is_forced => {

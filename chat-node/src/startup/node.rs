@@ -36,6 +36,7 @@ use crate::{
     },
     certificates::{Certificates, certificate::CertificateError},
     config::FileWatch,
+    files::{Authenticator, FileService},
     hooks::{self, Hooks},
     listeners::{
         self, AdminListeners, BindError, ClientListeners, ListenerAddresses, PeerEndpoint,
@@ -261,6 +262,14 @@ impl Node {
             snapshots::start(Arc::clone(&log), Arc::clone(&segments), writer)
                 .map_err(system_error("a thread"))?;
         let history_reader = HistoryReader::start(&segments).map_err(system_error("a thread"))?;
+        let identity_provider = IdentityProvider::new(config);
+        let password_hasher = PasswordHasher::start().map_err(system_error("a thread"))?;
+        let token_verifier =
+            TokenVerifier::start(identity_provider.clone()).map_err(system_error("a thread"))?;
+        let authenticator = Authenticator {
+            password_hasher: password_hasher.clone(),
+            token_verifier: token_verifier.clone(),
+        };
 
         let inboxes: Vec<_> = (0..config.workers)
             .map(|_| WorkerInbox::new())
@@ -274,6 +283,7 @@ impl Node {
             admission: Admission::from_config(config),
             certificates,
             hooks: Hooks::load(&config.hooks),
+            files: FileService::new(authenticator, &budget),
             log: Arc::clone(&log),
             segments: Arc::clone(&segments),
             archive_feed: Arc::new(ArchiveFeed::new(budget.archive_buffer_bytes)),
@@ -285,10 +295,6 @@ impl Node {
 
         memory::monitor::start(&shared_state).map_err(system_error("a thread"))?;
 
-        let identity_provider = IdentityProvider::new(config);
-        let password_hasher = PasswordHasher::start().map_err(system_error("a thread"))?;
-        let token_verifier =
-            TokenVerifier::start(identity_provider.clone()).map_err(system_error("a thread"))?;
         let managed = managed_accounts::watch(config.accounts.directory.clone(), config.network.clone());
         let mut managed = Some(managed.map_err(system_error("a thread"))?);
         let nonce = random_number();
@@ -508,6 +514,7 @@ const _: () = {
     assert!(Tolerance::SINCE.0 == contract::feature_level::AGREED_TOLERANCE);
     assert!(Accounts::SINCE.0 == contract::feature_level::ACCOUNTS);
     assert!(chat_state::deletions::SINCE.0 == contract::feature_level::GRACE_PERIOD);
+    assert!(chat_state::command::FileCommand::SINCE.0 == contract::feature_level::FILES);
 };
 
 fn job_runner(

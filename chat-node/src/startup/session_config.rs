@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use chat_log::clock::{Clock, SystemClock};
 use chat_protocol::{Folded, UnixMillis, mode::parse_flood_limit};
-use chat_session::{DeclaredModes, SessionConfig, SignInRules, StrictTransport};
+use chat_session::{DeclaredModes, FileHost, SessionConfig, SignInRules, StrictTransport};
 use chat_state::command::FloodLimit;
 use contract::{
     config::{IdentityProvider, NodeConfig},
@@ -34,6 +34,12 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
         stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
         offline_messages: config.accounts.offline_messages,
         keep_channels: config.chat.keep_channels,
+        file_host: config.files.as_ref().and_then(|files| {
+            Some(FileHost {
+                upload_url: files.upload_url(),
+                max_file_bytes: files.validate().ok()?.file_bytes,
+            })
+        }),
         server_operators: config.accounts.operators.clone(),
         channel_operators: (config.chat.channels.iter())
             .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), channel.operators.clone()))

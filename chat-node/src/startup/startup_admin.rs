@@ -138,6 +138,7 @@ impl StartupAdmin {
             managed_accounts: None,
             hook_problems: Vec::new(),
             archiver: None,
+            files: None,
             is_history_unverified: true,
             certificate_expiry: Default::default(),
             shards: Vec::new(),

@@ -8,7 +8,8 @@
 //! - `pool.rs` assigns connections to workers.
 //! - `connections.rs` drives the sockets (`socket.rs`), which use `transport.rs` for TLS and `websocket.rs`
 //!   for framing.
-//! - `hook_posts.rs` posts the messages of incoming webhooks.
+//! - `hook_posts.rs` posts the messages of incoming webhooks, and `file_commands.rs` proposes changes to the
+//!   list of uploaded files.
 //! - `stats.rs` defines the counters and histograms.
 //! - `password_hasher.rs`, `history_reader.rs` and `snapshots.rs` run slow work on separate threads.
 //!   `fair_pool.rs` shares such threads among client addresses.
@@ -16,6 +17,7 @@
 
 mod connections;
 pub(crate) mod fair_pool;
+mod file_commands;
 pub(crate) mod history_reader;
 pub(crate) mod hook_posts;
 pub(crate) mod job_runner;
@@ -51,6 +53,7 @@ use crate::{
     accounts::identity_provider::TokenVerifier,
     log_archive::feed::ArchiveFeed,
     worker::{
+        file_commands::PendingFileRequests,
         history_reader::HistoryReader,
         hook_posts::HookPosts,
         job_runner::JobRunner,
@@ -160,6 +163,7 @@ pub(crate) struct WorkerThread {
     stalled: Vec<ConnectionId>,
     snapshots: SnapshotRequests,
     hook_posts: HookPosts,
+    file_requests: PendingFileRequests,
     latency: CommitLatency,
     iteration_started_at: Instant,
     next_tick_ms: u64,
@@ -230,6 +234,7 @@ impl WorkerThread {
             stalled: Vec::new(),
             snapshots: SnapshotRequests::default(),
             hook_posts: HookPosts::default(),
+            file_requests: PendingFileRequests::default(),
             latency: CommitLatency::default(),
             iteration_started_at: Instant::now(),
             next_tick_ms: 0,
@@ -319,6 +324,7 @@ impl WorkerThread {
         }
         self.submit_requests()?;
         self.hook_posts.send_results(&mut self.core);
+        self.file_requests.send_results(&mut self.core);
         self.write_all(now);
         // After the writes, only slow clients still have buffered output.
         if is_tick_due && self.core.memory_pressure() != MemoryPressure::Low {
@@ -361,10 +367,10 @@ impl WorkerThread {
                 }
                 WorkerCommand::PostHookMessage(request) => request.reject("the room's log is overloaded"),
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
-                // The requester may have gone away meanwhile.
-                WorkerCommand::Snapshot(reply) => {
-                    drop(reply.send(snapshots::capture_room_snapshot(&self.core)));
+                WorkerCommand::ProposeFileCommand(request) => {
+                    self.file_requests.propose(&mut self.core, request)
                 }
+                WorkerCommand::Call(call) => call.0(&mut self.core, now),
                 WorkerCommand::Stop => {
                     self.stop(now);
                     return LoopControl::Stop;

@@ -6,7 +6,9 @@ use std::{
     sync::{Arc, mpsc},
 };
 
-use chat_session::PasswordJob;
+use chat_session::{JobOwner, PasswordJob, derive_password_keys};
+use chat_state::command::PasswordKeys;
+use tokio::sync::oneshot;
 
 use crate::worker::{fair_pool::FairPool, pool::WorkerCommand, waker::WorkerWaker};
 
@@ -33,17 +35,37 @@ impl ReplyTo {
 
 /// A handle to the password hashing thread. The thread stops when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct PasswordHasher(Arc<FairPool<(PasswordJob, ReplyTo)>>);
+pub(crate) struct PasswordHasher(Arc<FairPool<Task>>);
+
+type Task = Box<dyn FnOnce() + Send>;
 
 impl PasswordHasher {
     pub(crate) fn start() -> io::Result<Self> {
-        let run = |(job, reply_to): (PasswordJob, ReplyTo)| {
-            reply_to.send(WorkerCommand::PasswordHashed(job.run()));
-        };
-        Ok(Self(Arc::new(FairPool::start("passwords", 1, || {}, run)?)))
+        Ok(Self(Arc::new(FairPool::start("passwords", 1, || {}, |task: Task| task())?)))
     }
 
+    /// Hashes the password of an IRC client, and sends the result to its worker.
     pub(crate) fn hash(&self, job: PasswordJob, reply_to: &ReplyTo) {
-        self.0.submit(job.owner.clone(), (job, reply_to.clone()));
+        let reply_to = reply_to.clone();
+        self.0.submit(
+            job.owner.clone(),
+            Box::new(move || reply_to.send(WorkerCommand::PasswordHashed(job.run()))),
+        );
+    }
+
+    /// Hashes the password of an HTTP request. Returns `None` if the job was dropped.
+    pub(crate) async fn derive_keys(
+        &self,
+        owner: JobOwner,
+        password: String,
+        salt: [u8; 16],
+        iterations: u32,
+    ) -> Option<PasswordKeys> {
+        let (reply, keys) = oneshot::channel();
+        self.0.submit(
+            owner,
+            Box::new(move || _ = reply.send(derive_password_keys(&password, salt, iterations))),
+        );
+        keys.await.ok()
     }
 }

@@ -1,6 +1,7 @@
 //! The handle through which other threads assign connections to workers, send commands and read statistics.
 
 use std::{
+    fmt,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -10,14 +11,23 @@ use std::{
 };
 
 use chat_backup::archive::RoomSnapshot;
-use chat_session::{Framing, HashedPassword, VerifiedToken};
+use chat_session::{
+    FileCommandError, FileCommandResult, Framing, HashedPassword, Now, VerifiedToken, Worker,
+};
+use chat_state::command::FileCommand;
 use rustls::ServerConnection;
 use tokio::sync::oneshot;
 
 use crate::{
     listeners::{admission::Permit, trusted_proxies::Client},
-    worker::{hook_posts::HookRequest, stats::WorkerStats, waker::WorkerWaker},
+    worker::{
+        file_commands::FileRequest, hook_posts::HookRequest, snapshots, stats::WorkerStats,
+        waker::WorkerWaker,
+    },
 };
+
+/// Timeout for committing a change to the file list. It outlasts a leader election.
+const FILE_COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An accepted client connection that has not been registered with a worker yet.
 #[derive(Debug)]
@@ -63,15 +73,27 @@ pub(crate) enum WorkerCommand {
     PostHookMessage(HookRequest),
     /// Applies a reloaded configuration file.
     Reconfigure(Arc<contract::config::NodeConfig>),
-    /// Requests a snapshot of all shards, which the worker sends on the given channel.
-    Snapshot(oneshot::Sender<RoomSnapshot>),
+    /// Proposes a change to the list of uploaded files.
+    ProposeFileCommand(FileRequest),
+    Call(WorkerCall),
     /// Flushes pending output, closes all connections and stops the worker.
     Stop,
 }
 
+/// A short function that runs on a worker's thread. See [`WorkerPool::call`].
+pub(crate) struct WorkerCall(pub(super) Box<WorkerFunction>);
+
+type WorkerFunction = dyn FnOnce(&mut Worker, Now) + Send;
+
+impl fmt::Debug for WorkerCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("WorkerCall")
+    }
+}
+
 /// A handle for sending commands to one worker and reading its statistics.
 ///
-/// The channel can be unbounded: permits limit the number of queued connections and webhook messages, and
+/// The channel can be unbounded: permits limit the number of queued connections and HTTP requests, and
 /// other commands are rare.
 #[derive(Debug)]
 pub(crate) struct WorkerHandle {
@@ -132,9 +154,31 @@ impl WorkerPool {
     /// The snapshot is consistent because a worker applies an entry only after the entries that it depends
     /// on.
     pub(crate) async fn snapshot(&self) -> Option<RoomSnapshot> {
-        let (reply, snapshot) = oneshot::channel();
-        self.workers[0].send(WorkerCommand::Snapshot(reply)).ok()?;
-        snapshot.await.ok()
+        self.call(|worker, _| snapshots::capture_room_snapshot(worker)).await
+    }
+
+    /// Runs `function` on the first worker and returns its result, or `None` if that worker has stopped. The
+    /// worker's clients wait meanwhile, so the function must be fast.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut Worker, Now) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, result) = oneshot::channel();
+        // Sending fails if the caller has stopped waiting.
+        let call = WorkerCall(Box::new(move |worker, now| _ = reply.send(function(worker, now))));
+        self.workers[0].send(WorkerCommand::Call(call)).ok()?;
+        result.await.ok()
+    }
+
+    /// Proposes a change to the list of uploaded files, and waits until it is applied.
+    pub(crate) async fn commit_file_command(&self, command: FileCommand) -> FileCommandResult {
+        let (reply, result) = oneshot::channel();
+        // If the worker has stopped, dropping the request closes its reply channel.
+        let _ = self.workers[0].send(WorkerCommand::ProposeFileCommand(FileRequest { command, reply }));
+        let Ok(Ok(result)) = tokio::time::timeout(FILE_COMMIT_TIMEOUT, result).await else {
+            return Err(FileCommandError::Unavailable("the room's log did not respond in time".to_owned()));
+        };
+        result
     }
 
     /// Tells the workers to move clients to other nodes until at most `keep` movable clients remain.

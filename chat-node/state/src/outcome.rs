@@ -120,4 +120,8 @@ pub enum Refusal {
     HookRateExceeded {
         retry_after_ms: u64,
     },
+    /// The file would exceed its uploader's quota.
+    AccountFileQuota,
+    /// The file would exceed the room's quota.
+    RoomFileQuota,
 }

@@ -6,11 +6,11 @@ use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
         AccountId, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag,
-        Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, Fact, Fingerprint, FloodLimit,
-        HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount,
-        ListKind, MemberRank, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel,
-        OpenSession, PasswordKeys, Period, Preference, ProviderCommand, SignInProof, SignedIn, Target,
-        TokenHash, UserModes,
+        Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, Fact, FileCommand, FileId,
+        FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate, HostKey, IdempotencyKey,
+        Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, Message, MessageKind,
+        ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period,
+        Preference, ProviderCommand, SignInProof, SignedIn, Target, TokenHash, UserModes,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -204,7 +204,27 @@ fn directory_commands() -> Vec<DirectoryCommand> {
         DirectoryCommand::ForgetAccount { account: ACCOUNT },
         DirectoryCommand::AnnounceAway { user: UserId(1) },
         DirectoryCommand::SetPreference { preference: Preference::AccountsOnly, is_set: true },
+        DirectoryCommand::File(FileCommand::Adopt { owner: FileOwner(1) }),
     ]
+}
+
+fn add_file_samples(list: &mut SampleList) {
+    let (file, owner) = (FileId([7; 16]), FileOwner(1));
+    let reservation = FileReservation {
+        file,
+        uploader: ACCOUNT,
+        owner,
+        bytes: 2,
+        max_account_bytes: 3,
+        max_total_bytes: 4,
+    };
+    let commands = vec![
+        FileCommand::Reserve(reservation),
+        FileCommand::Complete { file, bytes: 2 },
+        FileCommand::Remove { files: vec![file] },
+        FileCommand::Adopt { owner },
+    ];
+    list.add_variants("file-command", commands);
 }
 
 fn add_identity_provider_samples(list: &mut SampleList) {
@@ -436,6 +456,7 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     list.add_variants("directory-command", directory_commands());
     list.add_variants("channel-command", channel_commands());
     add_identity_provider_samples(list);
+    add_file_samples(list);
     list.add_variants(
         "target",
         vec![Target::Channel { channel: CHANNEL, min_rank: None }, Target::User { user: UserId(5) }],

@@ -200,6 +200,7 @@ fn status(id: &str) -> NodeStatus {
         managed_accounts: None,
         hook_problems: Vec::new(),
         archiver: None,
+        files: None,
         is_history_unverified: false,
         certificate_expiry: Default::default(),
         shards: vec![ShardStatus { shard: 0, index: 1, position: 2, snapshot_index: 3 }],

@@ -624,6 +624,7 @@ pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
         stay_signed_in_ms: 0,
         offline_messages: true,
         keep_channels: false,
+        file_host: None,
         reconnect_to: "*".to_owned(),
         password_iterations: 1,
         identity_provider: None,

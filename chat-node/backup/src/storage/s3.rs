@@ -35,7 +35,7 @@ impl S3Storage {
         let prefix = Path::parse(prefix).map_err(|error| failed(error.to_string()))?;
         let runtime = runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| failed(error.to_string()))?;
-        let client = s3_client::connect(bucket).map_err(failed)?;
+        let client = s3_client::connect(bucket, &s3_client::environment()).map_err(failed)?;
         Ok(Self { client, bucket: bucket.to_owned(), prefix, runtime })
     }
 

@@ -1,6 +1,6 @@
-//! Builds the S3 client from the standard AWS environment variables.
+//! Builds the S3 client from the standard AWS environment variables. Backups and uploaded files both use it.
 
-use std::{env, fs, time::Duration};
+use std::{collections::BTreeMap, env, fs, time::Duration};
 
 use chat_trust::Trust;
 use contract::backup::{
@@ -15,27 +15,17 @@ use rustls::ClientConfig;
 
 use super::s3_http::InspectingHttpClient;
 
+/// Prefix of the names of all AWS environment variables.
+pub const VARIABLE_PREFIX: &str = "AWS_";
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the response to a request, including the upload of its body. It also applies to each read of
 /// the response body.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_RETRIES: usize = 5;
-/// S3 settings whose values are trimmed of whitespace. Values from a Kubernetes Secret often end with a
-/// newline if the Secret was created from a file.
-const TRIMMED_CONFIG_KEYS: [Key; 9] = [
-    Key::AccessKeyId,
-    Key::SecretAccessKey,
-    Key::Token,
-    Key::Region,
-    Key::Endpoint,
-    Key::S3Endpoint,
-    Key::StsEndpoint,
-    Key::RoleArn,
-    Key::Checksum,
-];
 
-pub(super) struct Client {
-    pub(super) store: AmazonS3,
+pub struct Client {
+    pub store: AmazonS3,
     /// A client that sends a checksum with each upload, for S3 servers that require one.
     ///
     /// The default client, `store`, sends checksums only to AWS, because some other servers reject them.
@@ -43,10 +33,19 @@ pub(super) struct Client {
     pub(super) http: InspectingHttpClient,
 }
 
-pub(super) fn connect(bucket: &str) -> Result<Client, String> {
-    let mut builder = AmazonS3Builder::from_env();
-    for key in TRIMMED_CONFIG_KEYS {
-        if let Some(value) = builder.get_config_value(&key) {
+/// Returns the AWS variables in this process's environment.
+pub fn environment() -> BTreeMap<String, String> {
+    let variables = env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    variables.filter(|(name, _)| name.starts_with(VARIABLE_PREFIX)).collect()
+}
+
+/// Builds a client for `bucket` from the given AWS variables. It sends no request yet.
+pub fn connect(bucket: &str, variables: &BTreeMap<String, String>) -> Result<Client, String> {
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in variables {
+        if let Ok(key) = name.to_ascii_lowercase().parse() {
+            // A value from a Kubernetes Secret often ends with a newline if the Secret was created from a file.
             builder = builder.with_config(key, value.trim());
         }
     }
@@ -58,7 +57,7 @@ pub(super) fn connect(bucket: &str) -> Result<Client, String> {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
     let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls_config()?)
+        .tls_backend_preconfigured(tls_config(variables.get(CA_VARIABLE))?)
         .user_agent(concat!("chat-node/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
@@ -110,11 +109,11 @@ fn is_aws(endpoint: Option<&Url>) -> bool {
     endpoint.is_none_or(|url| url.host_str().is_some_and(|host| host.ends_with(".amazonaws.com")))
 }
 
-fn tls_config() -> Result<ClientConfig, String> {
+fn tls_config(ca_file: Option<&String>) -> Result<ClientConfig, String> {
     let mut extra_cas = Vec::new();
-    if let Some(file) = env::var_os(CA_VARIABLE) {
-        let failed = |reason: &dyn std::fmt::Display| format!("{CA_VARIABLE}: {}: {reason}", file.display());
-        extra_cas = chat_trust::parse_pem_certificates(&fs::read(&file).map_err(|error| failed(&error))?);
+    if let Some(file) = ca_file {
+        let failed = |reason: &dyn std::fmt::Display| format!("{CA_VARIABLE}: {file}: {reason}");
+        extra_cas = chat_trust::parse_pem_certificates(&fs::read(file).map_err(|error| failed(&error))?);
         if Trust::Only(&extra_cas).roots().is_empty() {
             return Err(failed(&"holds no certificate in PEM (-----BEGIN CERTIFICATE-----)"));
         }

@@ -17,7 +17,7 @@ const TRANSIENT_ERROR_CODES: [&str; 5] =
     ["InternalError", "SlowDown", "RequestTimeout", "NoSuchUpload", "OperationAborted"];
 
 #[derive(Clone, Copy)]
-pub(super) enum Action {
+pub enum Action {
     List,
     Read,
     Write,
@@ -25,7 +25,7 @@ pub(super) enum Action {
 }
 
 impl Action {
-    pub(super) fn verb(self) -> &'static str {
+    pub fn verb(self) -> &'static str {
         match self {
             Self::List => "list",
             Self::Read => "read",
@@ -148,9 +148,18 @@ impl ErrorResponse {
 
 /// Returns a message for the user that gives the cause of `error` and how to fix it.
 pub(super) fn explain(error: &object_store::Error, action: Action) -> String {
+    explain_known(error, action).unwrap_or_else(|| {
+        // The message from `object_store` may omit the root cause.
+        let (text, cause) = (truncate_text(&error.to_string()), innermost_cause(error));
+        if text.contains(&cause) { text } else { format!("{text}: {cause}") }
+    })
+}
+
+/// Returns the cause of `error` and how to fix it, or `None` if it is not one of the common errors.
+pub fn explain_known(error: &object_store::Error, action: Action) -> Option<String> {
     let cause = innermost_cause(error);
     if let Some(StsError { host, .. }) = find_cause(error) {
-        return match find_cause::<ErrorResponse>(error) {
+        return Some(match find_cause::<ErrorResponse>(error) {
             Some(rejection) if rejection.is_overload() => {
                 format!("STS at {host} is unavailable ({rejection})")
             }
@@ -162,23 +171,20 @@ pub(super) fn explain(error: &object_store::Error, action: Action) -> String {
                 "cannot reach STS at {host} for credentials: {cause}. If only the STS of another region can be \
                  reached, set its URL in {STS_VARIABLE}, or in Kubernetes in s3.stsEndpoint"
             ),
-        };
+        });
     }
     if let Some(rejection) = find_cause::<ErrorResponse>(error) {
-        return format!("{} ({rejection})", rejection.explain(action));
+        return Some(format!("{} ({rejection})", rejection.explain(action)));
     }
     if find_cause::<NotS3>(error).is_some() {
-        return format!("{NotS3}; it may come from a web console or a proxy. {}", endpoint_hint());
+        return Some(format!("{NotS3}; it may come from a web console or a proxy. {}", endpoint_hint()));
     }
-    if cause.contains("UnknownIssuer") {
-        return format!(
+    cause.contains("UnknownIssuer").then(|| {
+        format!(
             "an unknown CA has signed the server's certificate. Provide that CA's certificate, or the server's own \
              if it is self-signed: in {CA_VARIABLE}, or in Kubernetes by s3.caFrom"
-        );
-    }
-    // The message from `object_store` may omit the root cause.
-    let text = truncate_text(&error.to_string());
-    if text.contains(&cause) { text } else { format!("{text}: {cause}") }
+        )
+    })
 }
 
 /// Returns whether a retry of the request may succeed without a configuration change.
@@ -195,7 +201,12 @@ pub(super) fn is_transient(error: &object_store::Error) -> bool {
     !is_wrong_server && find_cause::<NotS3>(error).is_none()
 }
 
-pub(super) fn is_not_found(error: &object_store::Error) -> bool {
+pub fn is_missing_bucket(error: &object_store::Error) -> bool {
+    find_cause::<ErrorResponse>(error)
+        .is_some_and(|rejection| rejection.code.as_deref() == Some("NoSuchBucket"))
+}
+
+pub fn is_not_found(error: &object_store::Error) -> bool {
     let is_of_s3 =
         |rejection: &ErrorResponse| rejection.status == StatusCode::NOT_FOUND && rejection.code.is_some();
     matches!(error, object_store::Error::NotFound { .. }) || find_cause(error).is_some_and(is_of_s3)
@@ -222,7 +233,7 @@ fn find_cause<T: Error + 'static>(error: &object_store::Error) -> Option<&T> {
     causes(error).find_map(|cause| cause.downcast_ref())
 }
 
-fn innermost_cause(error: &object_store::Error) -> String {
+pub fn innermost_cause(error: &object_store::Error) -> String {
     causes(error).last().map(|cause| truncate_text(&cause.to_string())).unwrap_or_default()
 }
 

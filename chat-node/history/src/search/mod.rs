@@ -3,10 +3,12 @@
 //! Chunks and blocks are read in time order, so the first results need only a few reads. A chunk's word index
 //! (`index.rs`) selects the blocks that may contain a match. `text_matching.rs` decides whether a message matches,
 //! and the shard's state decides whether the message still exists. `folding.rs` normalizes texts and queries.
+//! `word_scan.rs` uses the same index to scan a whole shard.
 
 mod folding;
 pub(crate) mod index;
 mod text_matching;
+mod word_scan;
 
 use std::{
     collections::BTreeMap,
@@ -85,6 +87,35 @@ impl SegmentStore {
             }
             Ok(run.matches())
         })
+    }
+
+    /// Returns the local and remote chunks that together contain a shard's messages at positions `first..=last`.
+    fn candidate_chunks(
+        &self,
+        shard: ShardId,
+        first: Position,
+        last: Position,
+    ) -> Result<Vec<Arc<CandidateChunk>>, HistoryError> {
+        let local = SegmentSource { chunks: Arc::clone(&self.chunks), catalog: self.catalog(shard) };
+        check_catalog_covers(&local.catalog, shard, last)?;
+        let cutoff = local.catalog.cutoff.position;
+        let remote = (first <= cutoff).then(|| self.remote_source(shard, (first, cutoff))).transpose()?;
+        let mut candidates = Vec::new();
+        for (source, last) in [(local, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
+            for segment in
+                source.catalog.segments.iter().filter(|segment| last.is_none_or(|last| segment.after < last))
+            {
+                for (chunk_index, chunk) in segment.chunks.iter().enumerate() {
+                    candidates.push(Arc::new(CandidateChunk {
+                        reader: self.reader(&source.chunks, shard, chunk.file),
+                        segment: Arc::clone(segment),
+                        chunk_index,
+                        remote: last.map(|last| (source.clone(), last)),
+                    }));
+                }
+            }
+        }
+        Ok(candidates)
     }
 }
 
@@ -248,28 +279,8 @@ impl<'a> SearchRun<'a> {
         let first = scans.clone().filter_map(SegmentScan::first_position).min();
         let last = scans.filter_map(|scan| Some(*scan.spans.last()?.end())).max();
         let Some((first, last)) = first.zip(last) else { return Ok(()) };
-        let local =
-            SegmentSource { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
-        check_catalog_covers(&local.catalog, shard, last)?;
-        let cutoff = local.catalog.cutoff.position;
-        let remote =
-            (first <= cutoff).then(|| self.store.remote_source(shard, (first, cutoff))).transpose()?;
-        for (source, last) in [(local, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
-            for segment in
-                source.catalog.segments.iter().filter(|segment| last.is_none_or(|last| segment.after < last))
-            {
-                for (chunk_index, Chunk { file, extent, .. }) in segment.chunks.iter().enumerate() {
-                    let (reader, segment) =
-                        (self.store.reader(&source.chunks, shard, *file), Arc::clone(segment));
-                    let chunk = CandidateChunk {
-                        reader,
-                        segment,
-                        chunk_index,
-                        remote: last.map(|last| (source.clone(), last)),
-                    };
-                    self.queue_step(SearchStep { chunk: chunk.into(), block: None }, extent);
-                }
-            }
+        for chunk in self.store.candidate_chunks(shard, first, last)? {
+            self.queue_step(SearchStep { chunk: Arc::clone(&chunk), block: None }, &chunk.chunk().extent);
         }
         Ok(())
     }

@@ -79,6 +79,9 @@ impl Worker {
         {
             self.on_hook_outcome(message, &outcome);
         }
+        if is_from_this_node && let Command::Directory(DirectoryCommand::File(command)) = &proposal.command {
+            self.on_file_outcome(command, &outcome);
+        }
         let is_parked = self.park_nick_request(proposal, &outcome, &mut requester, is_from_this_node);
         match outcome {
             Outcome::Repeated => {}
@@ -205,6 +208,9 @@ impl Worker {
             }
             EventKind::LevelRaised { level } if *level > FeatureLevel::SUPPORTED => {
                 self.stop_reason = Some(StopReason::UnsupportedLevel(*level));
+            }
+            EventKind::LevelRaised { .. } if shard == ShardId::DIRECTORY && self.file_host().is_some() => {
+                self.broadcast_file_host_tokens();
             }
             EventKind::Opened { .. }
             | EventKind::SessionOpened { .. }

@@ -27,7 +27,9 @@ impl<Who> Request<'_, Who> {
         let is_signed_in = connection.registration().signed_in.is_some();
         let host = connection.client_info.host.clone();
         match connection.wanted_nick().map(str::to_owned) {
-            Some(nick) if self.worker.replicas.directory().find_ban_for_client(&nick, &host).is_some() => {
+            Some(nick)
+                if self.worker.replicas.directory().find_ban_for_client(&nick, &host, None).is_some() =>
+            {
                 self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], "You are banned from this server");
             }
             None => self.fail("REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),

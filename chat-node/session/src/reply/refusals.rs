@@ -107,6 +107,8 @@ impl<Who> Request<'_, Who> {
             | Refusal::Duplicate { .. }
             | Refusal::DuplicateWindow
             | Refusal::HookRateExceeded { .. }
+            | Refusal::AccountFileQuota
+            | Refusal::RoomFileQuota
             | Refusal::IdReused
             | Refusal::StaleSession
             | Refusal::UnknownUser
@@ -210,6 +212,9 @@ impl Worker {
             }
             (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) => {
                 return self.finish_early_registration(*request, Err(None));
+            }
+            (None, Command::Directory(DirectoryCommand::File(command))) => {
+                return self.fail_file_command(command, reject_reason);
             }
             (None, Command::Directory(command)) => {
                 command.session_to_open().and_then(|open| self.take_waiting_connection(open.request))

@@ -48,13 +48,7 @@ impl<Who> Request<'_, Who> {
         if !self.may_try_password(account) {
             return self.reject_password(&purpose, CloseReason::TooManyWrongPasswords);
         }
-        let known =
-            self.worker.replicas.directory().account(account).and_then(|account| account.password.as_ref());
-        let (salt, iterations) = match known {
-            Some(password) => (password.salt, password.iterations),
-            None => (self.worker.sign_ins.fake_salt(account), self.worker.config.password_iterations),
-        };
-        self.hash_password(account, password, (salt, iterations), purpose);
+        self.hash_password(account, password, self.worker.password_parameters(account), purpose);
     }
 
     /// Returns whether the limits on wrong passwords allow this client another attempt for `account`.
@@ -302,6 +296,14 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
+    /// Returns the salt and iteration count of an account's password, or plausible values if it has none.
+    pub(super) fn password_parameters(&self, account: &str) -> ([u8; 16], u32) {
+        match self.directory().account(account).and_then(|account| account.password.as_ref()) {
+            Some(password) => (password.salt, password.iterations),
+            None => (self.sign_ins.fake_salt(account), self.config.password_iterations),
+        }
+    }
+
     /// Returns whether accounts are available. They are available only once every node of the room supports
     /// them.
     pub(crate) fn offers_accounts(&self) -> bool {

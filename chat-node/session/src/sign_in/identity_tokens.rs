@@ -2,7 +2,10 @@
 
 use chat_protocol::casemap;
 use chat_state::{
-    command::{AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, SignInProof, SignedIn},
+    command::{
+        Attestation, AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, SignInProof,
+        SignedIn,
+    },
     directory::AccountKind,
     ids::ShardId,
 };
@@ -21,7 +24,7 @@ use crate::{
     },
 };
 
-const NOT_ADMITTED: &str = "This network does not admit you: it demands a verified email address, a domain or a group \
+pub(super) const NOT_ADMITTED: &str = "This network does not admit you: it demands a verified email address, a domain or a group \
     that your sign-in lacks. Ask an administrator";
 
 /// Extracts the bearer token from an OAUTHBEARER client message.
@@ -57,9 +60,8 @@ impl<Who> Request<'_, Who> {
         let first = *identities.first().ok_or("The token names nobody")?;
         let (identity, own) = known.map_or((first, None), |(identity, own)| (identity, Some(own)));
         let recorded = own.as_ref().and_then(|own| directory.attested(own)).map(|found| &found.attestation);
-        let newest = recorded.filter(|recorded| recorded.issued_at_s > attestation.issued_at_s);
         let rules = &self.worker.config.sign_in_rules;
-        if !rules.admits(&attestation.facts) || newest.is_some_and(|newest| !rules.admits(&newest.facts)) {
+        if !self.worker.admits_attestation(&attestation, recorded) {
             if recorded.is_some_and(|recorded| recorded.facts != attestation.facts) {
                 let command = DirectoryCommand::Provider(ProviderCommand::Attest { identity, attestation });
                 self.worker.request(ShardId::DIRECTORY, None, Command::Directory(command));
@@ -140,6 +142,14 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
+    /// Returns whether the sign-in rules admit a token's claims. If the claims that are `recorded` for the account
+    /// are newer, they must be admitted too, so that an old token cannot bring back revoked access.
+    pub(super) fn admits_attestation(&self, presented: &Attestation, recorded: Option<&Attestation>) -> bool {
+        let rules = &self.config.sign_in_rules;
+        let newer = recorded.filter(|recorded| recorded.issued_at_s > presented.issued_at_s);
+        rules.admits(&presented.facts) && newer.is_none_or(|newer| rules.admits(&newer.facts))
+    }
+
     /// Handles the result of verifying an identity provider's token, by signing the client in or rejecting
     /// the token.
     pub fn on_token_verified(&mut self, verified: VerifiedToken, now: Now) {

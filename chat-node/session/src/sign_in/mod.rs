@@ -7,11 +7,13 @@
 //! - `rights.rs`: the permissions that follow from those rules.
 //! - `devices.rs`: device tokens, with which clients stay signed in.
 //! - `channels.rs`: the channels of an account.
+//! - `http.rs`: authentication of HTTP requests.
 //! - `limits.rs`: rate limits on failed attempts.
 
 pub(crate) mod accounts;
 mod channels;
 pub(crate) mod devices;
+pub(crate) mod http;
 pub(crate) mod identity_tokens;
 mod limits;
 mod rights;

@@ -174,10 +174,7 @@ impl<Who> Request<'_, Who> {
         let known = self.worker.replicas.directory().account(&account);
         let credentials =
             known.and_then(|account| Some((account.password.clone()?, password_sign_in(account))));
-        let (salt, iterations) = match &credentials {
-            Some((keys, _)) => (keys.salt, keys.iterations),
-            None => (self.worker.sign_ins.fake_salt(&account), self.worker.config.password_iterations),
-        };
+        let (salt, iterations) = self.worker.password_parameters(&account);
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
         let scram = Scram {
             account,

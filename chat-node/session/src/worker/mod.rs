@@ -5,13 +5,14 @@
 //! - `accept_queue.rs` rate-limits new connections, and `presence_budget.rs` rate-limits presence updates.
 //! - `address_budgets.rs` rate-limits the work that one address causes, and `burst_log.rs` logs the sources of
 //!   floods.
-//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `job_owner.rs`, `hooks.rs`
-//!   and `backlog.rs` form the interface to the I/O layer.
+//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `job_owner.rs`, `hooks.rs`,
+//!   `files.rs` and `backlog.rs` form the interface to the I/O layer.
 
 pub(crate) mod accept_queue;
 mod address_budgets;
 pub(crate) mod backlog;
 mod burst_log;
+pub(crate) mod files;
 mod hints;
 pub(crate) mod history_job;
 pub(crate) mod hooks;
@@ -28,7 +29,7 @@ use std::{collections::BTreeSet, mem, net::IpAddr, sync::Arc};
 
 use chat_state::{
     channels::ChannelShard,
-    command::{Command, DirectoryCommand, Fingerprint},
+    command::{Command, DirectoryCommand, FileCommand, Fingerprint},
     directory::Directory,
     entry::{Entry, Origin, Request},
     ids::{FeatureLevel, Incarnation, MemberId, ShardId, UserId},
@@ -44,9 +45,10 @@ use crate::{
     storage_quota::StorageQuotas,
     types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
-        address_budgets::AddressBudgets, backlog::Backlog, burst_log::BurstLog, hooks::HookRequests,
-        monitors::Monitors, outbox::Outbox, passwords::PasswordJob, presence_budget::PresenceBudget,
-        reorder_buffer::ReorderBuffer, token_job::TokenJob, user_activity::UserActivity,
+        address_budgets::AddressBudgets, backlog::Backlog, burst_log::BurstLog, files::FileCommandResult,
+        hooks::HookRequests, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
+        presence_budget::PresenceBudget, reorder_buffer::ReorderBuffer, token_job::TokenJob,
+        user_activity::UserActivity,
     },
 };
 
@@ -98,6 +100,7 @@ pub struct Worker {
     pub(crate) backlog: Backlog,
     burst_log: BurstLog,
     hooks: HookRequests,
+    file_results: Vec<(FileCommand, FileCommandResult)>,
     pub(crate) monitors: Monitors,
     pub(crate) counters: Counters,
 }
@@ -146,6 +149,7 @@ impl Worker {
             backlog: Backlog::default(),
             burst_log: BurstLog::default(),
             hooks: HookRequests::default(),
+            file_results: Vec::new(),
             monitors: Monitors::default(),
             counters: Counters::default(),
         }
@@ -155,7 +159,11 @@ impl Worker {
     /// and connections are kept.
     pub fn reconfigure(&mut self, config: SessionConfig) {
         let created = std::mem::take(&mut self.config.created);
+        let previous_file_host = self.file_host().cloned();
         self.config = SessionConfig { worker: self.config.worker, created, ..config };
+        if self.file_host() != previous_file_host.as_ref() {
+            self.broadcast_file_host_tokens();
+        }
     }
 
     /// Adds a newly accepted connection, and returns its ID.

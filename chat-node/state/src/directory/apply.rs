@@ -202,6 +202,9 @@ impl Directory {
             DirectoryCommand::SetPreference { preference, is_set } => {
                 self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
             }
+            DirectoryCommand::File(command) => {
+                self.files.apply(command, self.state.common.time_ms).map(|()| (None, EventKind::Noted))
+            }
             DirectoryCommand::CloseAbsentUser { user } => self.close_absent_user(*user),
             DirectoryCommand::UnbanFromServer { mask } => {
                 self.unban_from_server(self.requesting_user(proposal)?, mask)

@@ -9,6 +9,7 @@
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
+//! - Uploaded files: `files.rs`.
 
 mod absent_users;
 mod account_links;
@@ -21,6 +22,7 @@ mod certificates;
 mod data_id;
 mod detached_sessions;
 mod devices;
+mod files;
 mod former_users;
 mod hidden_hosts;
 mod mailboxes;
@@ -48,6 +50,7 @@ pub use self::{
     attestations::AttestedAccount,
     away::BACKGROUND_AWAY_MESSAGE,
     data_id::DataId,
+    files::{FileList, FileTotals, ListedFile, MAX_FILES},
     hidden_hosts::HiddenHosts,
     mailboxes::is_mailbox_prefix,
     managed_accounts::PendingAccountDeletion,
@@ -86,6 +89,7 @@ pub struct Directory {
     /// reached [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE).
     away: AwaySessions,
     preferences: Preferences,
+    files: FileList,
     pub(crate) replay_buffer: ReplayBuffer,
     /// Maps each case-folded nick to its owner, including users that are being removed from the room. Rebuilt
     /// when a snapshot is loaded.
@@ -234,6 +238,7 @@ impl Directory {
             hidden_hosts: HiddenHosts::default(),
             away: AwaySessions::default(),
             preferences: Preferences::default(),
+            files: FileList::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             nicks: SharedMap::default(),
             tokens: BTreeMap::new(),
@@ -285,6 +290,10 @@ impl Directory {
     /// accounts).
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
         self.regular_users.iter().filter_map(|id| Some((*id, self.user(*id)?)))
+    }
+
+    pub fn files(&self) -> &FileList {
+        &self.files
     }
 
     pub fn user_count(&self) -> usize {

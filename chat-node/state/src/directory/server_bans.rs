@@ -59,13 +59,18 @@ impl Directory {
         }
     }
 
-    /// Returns a server ban that matches `nick` and `address`, regardless of the user name.
+    /// Returns a server ban that matches `nick` and `address`, or `account`, regardless of the user name.
     ///
-    /// Used for clients that have not completed IRC connection registration yet.
-    pub fn find_ban_for_client(&self, nick: &str, address: &str) -> Option<&ServerBan> {
+    /// Used for clients that have not completed IRC connection registration yet, and for HTTP requests.
+    pub fn find_ban_for_client(
+        &self,
+        nick: &str,
+        address: &str,
+        account: Option<&str>,
+    ) -> Option<&ServerBan> {
         let shown = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
         let prefixes = [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!*@{host}"));
-        self.find_matching_ban(&prefixes, None)
+        self.find_matching_ban(&prefixes, account)
     }
 
     fn find_matching_ban(&self, prefixes: &[String; 2], account: Option<&str>) -> Option<&ServerBan> {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::{
     clock::UnconfirmedJump,
-    command::{Attestation, DirectoryCommand, Preference},
+    command::{Attestation, DirectoryCommand, FileCommand, Preference},
     deletions,
     directory::{
-        Accounts, DataId, Directory, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
+        Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
         detached_sessions::DetachedSessions, preferences::Preferences,
     },
     event::Event,
@@ -31,6 +31,7 @@ pub struct Snapshot {
     hidden_hosts: HiddenHosts,
     away: AwaySessions,
     preferences: Preferences,
+    files: FileList,
     replay_buffer: ReplayBuffer,
 }
 
@@ -45,6 +46,10 @@ impl Snapshot {
 
     pub fn data_id(&self) -> Option<DataId> {
         self.data_id
+    }
+
+    pub fn files(&self) -> &FileList {
+        &self.files
     }
 
     pub fn encode_state(&self) -> Vec<u8> {
@@ -87,6 +92,9 @@ impl Snapshot {
         if self.state.common.level >= Preference::SINCE {
             encode_extension(&mut bytes, &self.preferences);
         }
+        if self.state.common.level >= FileCommand::SINCE {
+            encode_extension(&mut bytes, &self.files);
+        }
         bytes
     }
 }
@@ -102,6 +110,7 @@ impl Directory {
             hidden_hosts: self.hidden_hosts.clone(),
             away: self.away.clone(),
             preferences: self.preferences.clone(),
+            files: self.files.clone(),
             replay_buffer: self.replay_buffer.clone(),
         }
     }
@@ -129,6 +138,7 @@ impl Directory {
         let away;
         (accounts.numbers, away) = decode_extension(state.common.level >= AccountNumber::SINCE, &mut added)?;
         let preferences = decode_extension(state.common.level >= Preference::SINCE, &mut added)?;
+        let files: FileList = decode_extension(state.common.level >= FileCommand::SINCE, &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));
@@ -154,6 +164,7 @@ impl Directory {
             hidden_hosts,
             away,
             preferences,
+            files,
             replay_buffer,
             nicks,
             tokens,

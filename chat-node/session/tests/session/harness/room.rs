@@ -92,6 +92,7 @@ impl Room {
             stay_signed_in_ms: 0,
             offline_messages: true,
             keep_channels: false,
+            file_host: None,
             reconnect_to: "*".into(),
             password_iterations: 1,
             identity_provider: None,

@@ -1,0 +1,75 @@
+//! Finds the account of an upload from its `Authorization` header.
+
+use std::{net::IpAddr, sync::Arc};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
+use chat_protocol::name::{format_host, network_of};
+use chat_session::{HttpCredentials, JobOwner};
+use chat_state::ids::AccountNumber;
+use hyper::{HeaderMap, header::AUTHORIZATION};
+
+use super::error::RequestError;
+use crate::{
+    accounts::identity_provider::TokenVerifier,
+    listeners::http::decode_header_text,
+    worker::{password_hasher::PasswordHasher, pool::WorkerPool},
+};
+
+/// Verifies credentials on the same threads as sign-ins over IRC.
+pub(crate) struct Authenticator {
+    pub(crate) password_hasher: PasswordHasher,
+    pub(crate) token_verifier: TokenVerifier,
+}
+
+impl Authenticator {
+    pub(super) async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        address: IpAddr,
+        workers: &WorkerPool,
+    ) -> Result<AccountNumber, RequestError> {
+        let header = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let (scheme, value) = header.and_then(|header| header.split_once(' ')).ok_or_else(no_credentials)?;
+        let value = value.trim().to_owned();
+        // If the client disconnects, this future and `liveness` are dropped, which cancels a queued job.
+        let liveness = Arc::new(());
+        let limited_address = Some(network_of(address)).filter(|network| !network.is_loopback());
+        let owner = JobOwner { address: limited_address, connection: Arc::downgrade(&liveness) };
+
+        let credentials = match scheme.to_ascii_lowercase().as_str() {
+            "basic" => {
+                let (account, password) = parse_basic(&value).ok_or_else(no_credentials)?;
+                let name = account.clone();
+                let parameters = workers.call(move |worker, now| {
+                    worker.http_password_parameters(&format_host(address), &name, now)
+                });
+                let (salt, iterations) = parameters.await.ok_or_else(RequestError::shutting_down)??;
+                let keys = self.password_hasher.derive_keys(owner, password, salt, iterations).await;
+                HttpCredentials::Password { account, keys: keys.ok_or_else(RequestError::shutting_down)? }
+            }
+            "bearer" => {
+                let user = self.token_verifier.authenticate(owner, value).await.ok_or_else(no_credentials)?;
+                HttpCredentials::ProviderUser(user.map_err(RequestError::Unauthorized)?)
+            }
+            "chatroom-session" => HttpCredentials::ResumeToken(value),
+            _ => return Err(no_credentials()),
+        };
+        let account = workers
+            .call(move |worker, now| worker.authenticate_http(&format_host(address), &credentials, now));
+        Ok(account.await.ok_or_else(RequestError::shutting_down)??)
+    }
+}
+
+fn no_credentials() -> RequestError {
+    RequestError::Unauthorized(
+        "Only accounts can upload files: send your account's name and password with Basic authentication"
+            .to_owned(),
+    )
+}
+
+/// Decodes the account name and password of Basic authentication (RFC 7617).
+fn parse_basic(value: &str) -> Option<(String, String)> {
+    let text = decode_header_text(&STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok()?);
+    let (account, password) = text.split_once(':')?;
+    Some((account.to_owned(), password.to_owned()))
+}

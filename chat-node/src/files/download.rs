@@ -1,0 +1,109 @@
+//! Handles `GET` and `HEAD /files/ID/NAME`. It reads only the storage, so downloads work without the room's log.
+
+use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
+
+use chat_protocol::name::network_of;
+use chat_state::command::FileId;
+use futures::{StreamExt, stream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::{Method, Response, StatusCode, body::Frame, header, http::request::Parts};
+use tokio::{sync::mpsc, time::timeout};
+
+use super::{
+    FileService,
+    error::RequestError,
+    file_name, media_type,
+    range::{self, RequestedRange},
+    route,
+    slots::Slot,
+    storage::Storage,
+};
+use crate::listeners::http::{self, Body};
+
+/// Time after which a download is aborted if the client or the storage makes no progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A file never changes, but a deleted file should not stay in a browser's cache for long.
+const CACHE_CONTROL: &str = "private, max-age=3600";
+
+pub(super) async fn download(
+    head: &Parts,
+    address: IpAddr,
+    service: &FileService,
+) -> Result<Response<Body>, RequestError> {
+    let id_segment = route::subpath(head.uri.path()).and_then(|subpath| subpath.split('/').next());
+    let file = id_segment.and_then(FileId::parse).ok_or(RequestError::NotFound)?;
+    // The cause mentions the bucket and the server, which an anonymous client must not learn.
+    let storage_error = || {
+        service.storage_failed.notify_one();
+        RequestError::Storage("try again later".to_owned())
+    };
+    let storage = service.storage().ok_or_else(storage_error)?;
+    let slot = service
+        .download_slots
+        .acquire(network_of(address))
+        .await
+        .ok_or_else(RequestError::too_many_transfers)?;
+    let info = storage.read_info(file).await.map_err(|_| storage_error())?.ok_or(RequestError::NotFound)?;
+
+    let request_header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
+    let etag = format!("\"{file}\"");
+    // Check the stored type again, so that write access to the storage does not allow running scripts.
+    let content_type = media_type::choose(&info.content_type, "");
+    let disposition = if content_type == media_type::DOWNLOAD { "attachment" } else { "inline" };
+    let mut response = Response::builder()
+        .header(header::ETAG, &etag)
+        .header(header::CACHE_CONTROL, CACHE_CONTROL)
+        .header(header::ACCEPT_RANGES, "bytes")
+        .header(header::CONTENT_TYPE, content_type)
+        .header(header::CONTENT_DISPOSITION, file_name::to_content_disposition(disposition, &info.name));
+    if request_header(header::IF_NONE_MATCH).is_some_and(|etags| etags.contains(&etag)) {
+        return Ok(response
+            .status(StatusCode::NOT_MODIFIED)
+            .body(http::full_body(""))
+            .expect("the headers are ASCII"));
+    }
+
+    let is_range_valid = request_header(header::IF_RANGE).is_none_or(|validator| validator == etag);
+    let range_header = request_header(header::RANGE).filter(|_| is_range_valid).unwrap_or_default();
+    let range = match range::parse(range_header, info.bytes) {
+        RequestedRange::Whole => 0..info.bytes,
+        RequestedRange::Partial(range) => {
+            let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, info.bytes);
+            response =
+                response.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, content_range);
+            range
+        }
+        RequestedRange::NotSatisfiable => {
+            return Err(RequestError::RangeNotSatisfiable { file_bytes: info.bytes });
+        }
+    };
+    response = response.header(header::CONTENT_LENGTH, range.end - range.start);
+    let body = if head.method == Method::HEAD {
+        http::full_body("")
+    } else {
+        stream_body(storage, file, range, slot)
+    };
+    Ok(response.body(body).expect("the headers are ASCII"))
+}
+
+/// Returns a body with a range of a file.
+///
+/// A separate task reads the storage, so that it can free `slot` when the client stops reading. After an error, the
+/// body is shorter than its `Content-Length`, which makes hyper close the connection.
+fn stream_body(storage: Arc<Storage>, file: FileId, range: Range<u64>, slot: Slot) -> Body {
+    let (sender, mut receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let _slot = slot;
+        let mut pieces = storage.read(file, range);
+        while let Ok(Some(piece)) = timeout(STALL_TIMEOUT, pieces.next()).await {
+            let piece = match piece {
+                Ok(piece) => piece,
+                Err(error) => return tracing::warn!(error, "a download failed"),
+            };
+            if sender.send_timeout(Ok(Frame::data(piece)), STALL_TIMEOUT).await.is_err() {
+                return;
+            }
+        }
+    });
+    StreamBody::new(stream::poll_fn(move |context| receiver.poll_recv(context))).boxed_unsync()
+}

@@ -1,0 +1,116 @@
+//! File uploads (`soju.im/FILEHOST`).
+//!
+//! A file's content and name are in S3 or in a directory (`storage.rs`). The log has only the *file list*, which
+//! records each file's ID, size and uploader. A file is listed before its first byte is stored, and stays listed
+//! until its last byte is deleted. Nodes delete only listed files, so a room that has lost its log deletes nothing.
+//!
+//! - `route.rs` dispatches requests to `upload.rs` and `download.rs`. `error.rs` defines the error responses.
+//! - `authentication.rs` finds the uploader's account, and `slots.rs` limits concurrent transfers.
+//! - `file_name.rs`, `media_type.rs` and `range.rs` interpret the request headers.
+//! - `monitor.rs` opens and checks the storage, and `cleanup.rs` deletes unused files.
+//!
+//! A file's ID grants access to the file, so it must never be logged.
+
+mod authentication;
+pub(crate) mod cleanup;
+mod download;
+mod error;
+pub(crate) mod file_name;
+pub(crate) mod media_type;
+pub(crate) mod monitor;
+pub(crate) mod range;
+pub(crate) mod route;
+mod slots;
+mod storage;
+mod upload;
+
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use chat_state::{directory::FileTotals, ids::AccountNumber};
+use contract::files::{Files, FilesStatus};
+use tokio::sync::Notify;
+
+pub(crate) use self::authentication::Authenticator;
+use self::{slots::Slots, storage::Storage};
+use crate::memory::budget::MemoryBudget;
+
+/// Maximum number of concurrent uploads of one account on this node.
+const MAX_UPLOADS_PER_ACCOUNT: usize = 10;
+
+/// Numbers of requests, by the metric labels `operation` and `result`.
+type RequestCounts = BTreeMap<(&'static str, &'static str), u64>;
+
+/// The node's state for file uploads and downloads.
+pub(crate) struct FileService {
+    authenticator: Authenticator,
+    upload_slots: Slots<AccountNumber>,
+    download_slots: Slots<IpAddr>,
+    /// Wakes the monitor after a request to the storage has failed.
+    storage_failed: Notify,
+    state: Mutex<ServiceState>,
+}
+
+#[derive(Default)]
+struct ServiceState {
+    /// `None` while files are off, or if the storage cannot be opened.
+    storage: Option<Arc<Storage>>,
+    /// The result of the latest check of the storage, or `None` before the first check.
+    storage_check: Option<Result<(), String>>,
+    cleanup_problem: Option<String>,
+    request_counts: RequestCounts,
+}
+
+impl FileService {
+    pub(crate) fn new(authenticator: Authenticator, budget: &MemoryBudget) -> Self {
+        Self {
+            authenticator,
+            upload_slots: Slots::new(budget.max_uploads, MAX_UPLOADS_PER_ACCOUNT),
+            download_slots: Slots::new(budget.max_downloads, budget.max_downloads / 2),
+            storage_failed: Notify::new(),
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn status(&self, config: &Files, totals: &FileTotals) -> FilesStatus {
+        let state = self.lock();
+        let owner = totals.owner(config.instance.as_deref());
+        FilesStatus {
+            is_checked: state.storage_check.is_some(),
+            storage_problem: state.storage_check.clone().and_then(Result::err),
+            cleanup_problem: state.cleanup_problem.clone(),
+            count: totals.count(),
+            bytes: totals.bytes,
+            inherited: totals.inherited_count(owner),
+            owner_id: owner.to_string(),
+        }
+    }
+
+    pub(crate) fn request_counts(&self) -> RequestCounts {
+        self.lock().request_counts.clone()
+    }
+
+    pub(crate) fn has_transfers(&self) -> bool {
+        !self.upload_slots.is_idle() || !self.download_slots.is_idle()
+    }
+
+    /// Returns the storage even if its latest check failed, because a full or read-only storage can still be read.
+    fn storage(&self) -> Option<Arc<Storage>> {
+        self.lock().storage.clone()
+    }
+
+    /// Returns the storage, or the reason why it does not accept uploads.
+    fn writable_storage(&self) -> Result<Arc<Storage>, String> {
+        let state = self.lock();
+        state.storage_check.clone().transpose()?;
+        state.storage.clone().ok_or_else(|| "this node is still opening it".to_owned())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ServiceState> {
+        // The fields are independent of each other, so they are consistent even after a panic.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,218 @@
+//! Stores files in S3 or in a directory.
+//!
+//! A file consists of the objects `ID/0`, `ID/1` and so on, and of `ID/info.json`, which is written last. S3's own
+//! multipart uploads would need 5 MiB of memory each, and a crash would leave parts that no listing shows.
+
+use std::{collections::BTreeMap, fs, io, ops::Range, path::PathBuf, time::Duration};
+
+use bytes::Bytes;
+use chat_backup::storage::{
+    s3_client,
+    s3_error::{self, Action},
+};
+use chat_state::command::FileId;
+use contract::backup::S3_SCHEME;
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt, local::LocalFileSystem, path::Path};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+/// Size of each part of a file except the last. It belongs to the storage format.
+pub(super) const PART_BYTES: u64 = 1 << 20;
+const FORMAT: u32 = 1;
+const INFO_OBJECT: &str = "info.json";
+/// Timeout for one operation, including its retries.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The contents of a file's `info.json`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct FileInfo {
+    format: u32,
+    pub(super) name: String,
+    pub(super) content_type: String,
+    pub(super) bytes: u64,
+}
+
+impl FileInfo {
+    pub(super) fn new(name: String, content_type: String, bytes: u64) -> Self {
+        Self { format: FORMAT, name, content_type, bytes }
+    }
+}
+
+/// Everything that is needed to open the storage.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Location {
+    Directory(PathBuf),
+    /// `variables` are AWS environment variables, including the credentials.
+    S3 {
+        bucket: String,
+        prefix: String,
+        variables: BTreeMap<String, String>,
+    },
+}
+
+/// The storage for a room's files. Its errors are messages that give the cause and the remedy.
+pub(super) struct Storage {
+    pub(super) location: Location,
+    store: Box<dyn ObjectStore>,
+    prefix: Path,
+}
+
+impl Storage {
+    /// Opens the storage. This reads local files, and so may block.
+    pub(super) fn open(location: Location) -> Result<Self, String> {
+        let failed =
+            |reason: &dyn ToString| format!("cannot use {}: {}", location.describe(), reason.to_string());
+        let (store, prefix): (Box<dyn ObjectStore>, _) = match &location {
+            Location::Directory(directory) => {
+                fs::read_dir(directory)
+                    .map_err(|error| failed(&format!("{error}. Create or mount the directory")))?;
+                let store = LocalFileSystem::new_with_prefix(directory).map_err(|error| failed(&error))?;
+                (Box::new(store.with_fsync(true)), Path::default())
+            }
+            Location::S3 { bucket, prefix, variables } => {
+                let client = s3_client::connect(bucket, variables).map_err(|error| failed(&error))?;
+                (Box::new(client.store), Path::parse(prefix).map_err(|error| failed(&error))?)
+            }
+        };
+        Ok(Self { location, store, prefix })
+    }
+
+    pub(super) async fn write_part(&self, file: FileId, index: u64, bytes: Vec<u8>) -> Result<(), String> {
+        self.write(&self.object_path(file, &index.to_string()), bytes).await
+    }
+
+    /// Completes a file, which makes it readable.
+    pub(super) async fn write_info(&self, file: FileId, info: &FileInfo) -> Result<(), String> {
+        self.write(
+            &self.object_path(file, INFO_OBJECT),
+            serde_json::to_vec(info).expect("all keys are strings"),
+        )
+        .await
+    }
+
+    /// Returns `None` if the file does not exist or is incomplete.
+    pub(super) async fn read_info(&self, file: FileId) -> Result<Option<FileInfo>, String> {
+        let Some(bytes) = self.read_object(&self.object_path(file, INFO_OBJECT)).await? else {
+            return Ok(None);
+        };
+        let info = serde_json::from_slice::<FileInfo>(&bytes).ok().filter(|info| info.format == FORMAT);
+        info.map(Some).ok_or_else(|| format!("{INFO_OBJECT} is damaged, or was written by a newer version"))
+    }
+
+    /// Streams a range of a file's content.
+    pub(super) fn read(&self, file: FileId, range: Range<u64>) -> BoxStream<'_, Result<Bytes, String>> {
+        let Range { start, end } = range;
+        let read_part = move |index: u64| async move {
+            let offset = index * PART_BYTES;
+            let range_in_part = start.saturating_sub(offset)..(end - offset).min(PART_BYTES);
+            let options = GetOptions { range: Some(range_in_part.into()), ..GetOptions::default() };
+            let part = self.store.get_opts(&self.object_path(file, &index.to_string()), options).await?;
+            Ok::<_, object_store::Error>(part.into_stream())
+        };
+        let parts = stream::iter(start / PART_BYTES..end.div_ceil(PART_BYTES)).then(read_part);
+        parts.try_flatten().map_err(|error| self.explain(Action::Read, &error)).boxed()
+    }
+
+    /// Deletes a complete or incomplete file. Succeeds if the file does not exist.
+    pub(super) async fn delete(&self, file: FileId) -> Result<(), String> {
+        if let Location::Directory(directory) = &self.location {
+            // `object_store` would leave the directory, and the temporary file of a write that a crash interrupted.
+            let remove = async {
+                match tokio::fs::remove_dir_all(directory.join(file.to_string())).await {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => Err(directory_error(error)),
+                    _ => Ok(()),
+                }
+            };
+            return self.run(Action::Delete, remove).await;
+        }
+        let listing = self.store.list(Some(&self.prefix.clone().join(file.to_string())));
+        let objects: Vec<_> = self.run(Action::List, listing.try_collect()).await?;
+        // In reverse order, `info.json` is deleted first, so a partly deleted file is not served.
+        for object in objects.iter().rev() {
+            self.run(Action::Delete, self.store.delete(&object.location)).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the storage responds, by reading an object that need not exist.
+    pub(super) async fn check_readable(&self, object: &str) -> Result<(), String> {
+        self.read_object(&self.prefix.clone().join(object)).await.map(drop)
+    }
+
+    /// Checks that `object` can be written and deleted.
+    pub(super) async fn check_writable(&self, object: &str) -> Result<(), String> {
+        let path = self.prefix.clone().join(object);
+        // A disk that has no space for a part must fail the check. A bucket may retain every deleted object.
+        let bytes = if matches!(self.location, Location::Directory(_)) { PART_BYTES as usize } else { 1 };
+        self.write(&path, vec![0; bytes]).await?;
+        self.run(Action::Delete, self.store.delete(&path)).await
+    }
+
+    fn object_path(&self, file: FileId, object: &str) -> Path {
+        self.prefix.clone().join(file.to_string()).join(object)
+    }
+
+    async fn write(&self, path: &Path, bytes: Vec<u8>) -> Result<(), String> {
+        self.run(Action::Write, self.store.put(path, bytes.into())).await.map(drop)
+    }
+
+    async fn read_object(&self, path: &Path) -> Result<Option<Bytes>, String> {
+        let read = async {
+            match self.store.get(path).await {
+                Err(error) if s3_error::is_not_found(&error) && !s3_error::is_missing_bucket(&error) => {
+                    Ok(None)
+                }
+                found => found?.bytes().await.map(Some),
+            }
+        };
+        self.run(Action::Read, read).await
+    }
+
+    /// Runs an operation with a timeout, and converts its error to a message.
+    async fn run<T>(
+        &self,
+        action: Action,
+        operation: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, String> {
+        let checked_operation = async {
+            // `object_store` would recreate a directory that has disappeared, and report its files as deleted.
+            if let Location::Directory(directory) = &self.location {
+                tokio::fs::metadata(directory).await.map_err(directory_error)?;
+            }
+            operation.await
+        };
+        match timeout(OPERATION_TIMEOUT, checked_operation).await {
+            Ok(result) => result.map_err(|error| self.explain(action, &error)),
+            Err(_) => Err(format!(
+                "{} has not responded for {} s",
+                self.location.describe(),
+                OPERATION_TIMEOUT.as_secs()
+            )),
+        }
+    }
+
+    /// Returns the message for `error`. It omits the object's path, which contains a file's ID.
+    fn explain(&self, action: Action, error: &object_store::Error) -> String {
+        let cause =
+            s3_error::explain_known(error, action).unwrap_or_else(|| s3_error::innermost_cause(error));
+        format!("cannot {} files in {}: {cause}", action.verb(), self.location.describe())
+    }
+}
+
+impl Location {
+    fn describe(&self) -> String {
+        match self {
+            Self::Directory(directory) => directory.display().to_string(),
+            Self::S3 { bucket, prefix, .. } => format!("{S3_SCHEME}{bucket}/{prefix}"),
+        }
+    }
+}
+
+fn directory_error(error: io::Error) -> object_store::Error {
+    object_store::Error::Generic { store: "directory", source: error.into() }
+}

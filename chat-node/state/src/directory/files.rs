@@ -1,0 +1,145 @@
+//! The list of uploaded files, which enforces the quotas across nodes and tells the cleanup what it may delete.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::{
+    command::{FileCommand, FileId, FileOwner, FileReservation},
+    ids::{AccountNumber, Lineage},
+    outcome::Refusal,
+    shared_map::SharedMap,
+};
+
+/// Minimum size that a file counts against the quotas, so that the quotas also limit the number of files.
+const MIN_CHARGED_BYTES: u64 = 64 << 10;
+/// Maximum number of files in a room. Each takes about 50 bytes in every replica.
+pub const MAX_FILES: usize = 1_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedFile {
+    pub uploader: AccountNumber,
+    pub owner: FileOwner,
+    /// When the upload was completed or, until then, when it started. In Unix milliseconds.
+    pub uploaded_at_ms: u64,
+    /// The size that counts against the quotas.
+    charged_bytes: u64,
+}
+
+/// The room's uploaded files, including unfinished uploads. It is cheap to clone.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct FileList {
+    files: SharedMap<FileId, ListedFile>,
+    bytes_by_uploader: SharedMap<AccountNumber, u64>,
+    totals: FileTotals,
+}
+
+/// The totals of a [`FileList`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileTotals {
+    /// The size that counts against the room's quota.
+    pub bytes: u64,
+    count_by_owner: BTreeMap<FileOwner, u64>,
+    /// The directory shard's lineage after the latest restore, or `None` if the room was never restored.
+    restored_lineage: Option<Lineage>,
+}
+
+impl FileTotals {
+    pub fn count(&self) -> u64 {
+        self.count_by_owner.values().sum()
+    }
+
+    /// Returns the ID under which this room owns files. `instance` is the configured `files.instance`.
+    pub fn owner(&self, instance: Option<&str>) -> FileOwner {
+        let lineage = self.restored_lineage.map_or(0, |lineage| lineage.0);
+        let hash =
+            Sha256::new().chain_update(lineage.to_le_bytes()).chain_update(instance.unwrap_or_default());
+        FileOwner(u64::from_le_bytes(*hash.finalize().first_chunk().expect("a SHA-256 hash has 32 bytes")))
+    }
+
+    /// Returns the number of files that belong to other rooms than `owner`.
+    pub fn inherited_count(&self, owner: FileOwner) -> u64 {
+        self.count() - self.count_by_owner.get(&owner).unwrap_or(&0)
+    }
+}
+
+impl FileList {
+    pub fn iter(&self) -> impl Iterator<Item = (&FileId, &ListedFile)> {
+        self.files.iter()
+    }
+
+    pub fn totals(&self) -> &FileTotals {
+        &self.totals
+    }
+
+    /// Checks that the quotas have room for a new file.
+    pub fn check_quotas(&self, reservation: &FileReservation) -> Result<(), Refusal> {
+        let bytes = reservation.bytes.max(MIN_CHARGED_BYTES);
+        let account_bytes = self.bytes_by_uploader.get(&reservation.uploader).copied().unwrap_or(0);
+        if bytes > reservation.max_account_bytes.saturating_sub(account_bytes) {
+            Err(Refusal::AccountFileQuota)
+        } else if bytes > reservation.max_total_bytes.saturating_sub(self.totals.bytes) {
+            Err(Refusal::RoomFileQuota)
+        } else if self.files.len() >= MAX_FILES {
+            Err(Refusal::ListFull)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Gives the room a new [`FileOwner`] ID, so that it does not delete the files of the original room.
+    pub(super) fn mark_restored(&mut self, lineage: Lineage) {
+        if !self.files.is_empty() {
+            self.totals.restored_lineage = Some(lineage);
+        }
+    }
+
+    pub(super) fn apply(&mut self, command: &FileCommand, now_ms: u64) -> Result<(), Refusal> {
+        match command {
+            FileCommand::Reserve(reservation) => {
+                let FileReservation { file, uploader, owner, bytes, .. } = *reservation;
+                if self.files.contains_key(&file) {
+                    return Err(Refusal::IdReused);
+                }
+                self.check_quotas(reservation)?;
+                let charged_bytes = bytes.max(MIN_CHARGED_BYTES);
+                self.insert(file, ListedFile { uploader, owner, uploaded_at_ms: now_ms, charged_bytes });
+            }
+            FileCommand::Complete { file, bytes } => {
+                let reserved = self.remove(*file).ok_or(Refusal::NoChange)?;
+                let charged_bytes = (*bytes).max(MIN_CHARGED_BYTES).min(reserved.charged_bytes);
+                self.insert(*file, ListedFile { uploaded_at_ms: now_ms, charged_bytes, ..reserved });
+            }
+            FileCommand::Remove { files } => {
+                for file in files {
+                    self.remove(*file);
+                }
+            }
+            FileCommand::Adopt { owner } => {
+                self.files.update_entries(|_, file| file.owner = *owner);
+                self.totals.count_by_owner = [(*owner, self.files.len() as u64)].into();
+            }
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, id: FileId, file: ListedFile) {
+        self.files.insert(id, file);
+        *self.bytes_by_uploader.get_or_default(&file.uploader) += file.charged_bytes;
+        self.totals.bytes += file.charged_bytes;
+        *self.totals.count_by_owner.entry(file.owner).or_default() += 1;
+    }
+
+    fn remove(&mut self, id: FileId) -> Option<ListedFile> {
+        let file = self.files.remove(&id)?;
+        let account_bytes = self.bytes_by_uploader.get_or_default(&file.uploader);
+        *account_bytes -= file.charged_bytes;
+        if *account_bytes == 0 {
+            self.bytes_by_uploader.remove(&file.uploader);
+        }
+        self.totals.bytes -= file.charged_bytes;
+        self.totals.count_by_owner.entry(file.owner).and_modify(|count| *count -= 1);
+        Some(file)
+    }
+}

@@ -158,6 +158,11 @@ export class ChatClient {
     return this.#store.record.signedIn;
   }
 
+  /** The session's current resume token, which also authorizes uploads. */
+  get resumeToken() {
+    return this.#store.record.token;
+  }
+
   /** The server answers by closing all connections of the account. */
   signOutEverywhere() {
     this.#reads.flush();
@@ -206,6 +211,14 @@ export class ChatClient {
     if (!action) return false;
     if (!this.takesPasswords && hasPassword(action)) return this.#showError(NO_PASSWORDS);
     return this.#runAction(action, about);
+  }
+
+  /** Sends `{ kind, text, about }` to a conversation, which need not be the open one. Returns false if that failed. */
+  sendTo(key, { kind, text, about }) {
+    const target = this.state.buffers.get(key)?.name;
+    if (!target) return this.#showError(`Your message to ${key} was not sent, because the conversation is closed.`);
+    if (key === this.state.active) return this.#runAction({ do: 'message', target, kind, text }, about);
+    return this.#sender.send({ target, kind, text, ...(about && { about }) });
   }
 
   /** Whether this input of the open conversation has a password. */

@@ -1,18 +1,24 @@
 // The message field: Enter sends, Tab completes, ↑ corrects the last message or recalls a command.
 // Each conversation has its own draft.
 
+import { Attachments } from './attachments.js';
 import { isBroadcastRestricted } from './channel-info.js';
 import { hasPasswordLine } from './commands.js';
 import { completions } from './completion.js';
+import { ComposerFiles } from './composer-files.js';
 import { ComposerNotes } from './composer-notes.js';
+import { keyOf } from './conversations.js';
 import { setText } from './dom.js';
 import { Drafts } from './drafts.js';
 import { isComposing } from './elements.js';
 import { EnterKey } from './enter-key.js';
 import { visibleItems } from './excerpt.js';
+import { commentOf, findFileLinks } from './file-links.js';
+import { uploadFile } from './file-requests.js';
 import { withoutTerminalEscapes } from './formatting.js';
 import { completionCandidates, mentionCandidates } from './mention-candidates.js';
 import { MentionList } from './mention-list.js';
+import { planMessages } from './multiline.js';
 import { isService } from './services.js';
 import { findMessage, redactedIds, shownItems } from './shown-items.js';
 
@@ -25,6 +31,8 @@ export class Composer {
   #form = document.getElementById('composer');
   #field = document.getElementById('say');
   #actions;
+  #attachments;
+  #files;
   #notes = new ComposerNotes();
   #enter = new EnterKey(matchMedia('(pointer: coarse)'));
   #mentions = new MentionList(this.#field, (text, caret) => this.#replaceText(text, caret));
@@ -49,6 +57,25 @@ export class Composer {
   constructor(chat, actions) {
     this.#chat = chat;
     this.#actions = actions;
+    this.#attachments = new Attachments(chat, {
+      upload: uploadFile,
+      now: Date.now,
+      onChange: () => {
+        this.#files.render();
+        if (this.#drafts) this.#saveDrafts();
+      },
+      onProblem: (text) => this.#files.showProblem(text),
+      onSent: (key) => this.#clearDraft(key),
+    });
+    this.#files = new ComposerFiles(this.#attachments, {
+      state: () => chat.state,
+      isCorrecting: () => Boolean(this.#corrected),
+      isTooLong: (text) => {
+        const action = chat.parse(text);
+        return this.#takesAttachments(action) && planMessages(action, chat.state).problem !== '';
+      },
+      replaceText: (text) => this.#replaceText(text),
+    });
     document.getElementById('subject-cancel').addEventListener('click', () => {
       this.#cancelSubject();
       this.focus();
@@ -74,6 +101,7 @@ export class Composer {
   render(state) {
     const buffer = state.buffers.get(state.active);
     if (!this.#drafts) this.#corrections = new Drafts(this.#chat.drafts?.corrections);
+    if (!this.#drafts) this.#attachments.reset(this.#chat.drafts?.attachments);
     this.#drafts ??= new Drafts(this.#chat.drafts?.texts);
     this.#replies ??= new Drafts(this.#chat.drafts?.replies);
     const renames = this.#drafts.followRenames(state.buffers);
@@ -83,13 +111,18 @@ export class Composer {
     if (renames.size > 0) this.#saveDrafts();
     // With its account, the user may have erased all that ↑ would recall.
     const hasLostAccount = this.#hadAccount && !this.#chat.hasAccount;
-    if (hasLostAccount) this.#inputHistory = [];
+    if (hasLostAccount) {
+      this.#inputHistory = [];
+      this.#attachments.reset();
+      this.#saveDrafts();
+    }
     this.#hadAccount = this.#chat.hasAccount;
     if (state.active !== this.#activeKey) {
       this.#activeKey = state.active;
       this.#completion = null;
       this.#historyIndex = -1;
       this.#recallsFirst = false;
+      this.#files.showProblem('');
       this.#mentions.close();
       this.#replaceText(this.#corrections.get(state.active).text ?? this.#drafts.get(state.active));
     }
@@ -97,6 +130,7 @@ export class Composer {
       if (hasLostAccount || isDeleted(state, key, message.msgid)) this.#cancelCorrection(key);
     }
     this.#drawSubject();
+    this.#files.render();
     this.#notes.drawTyping(buffer);
     if (isBroadcastRestricted(state) !== this.#wasBroadcastRestricted) this.#drawHint();
     const hint = this.#enter.sendsAlone ? 'send' : 'enter';
@@ -111,6 +145,7 @@ export class Composer {
   }
 
   reply(item) {
+    this.#files.noteEdit();
     if (this.#corrected) this.#cancelSubject();
     this.#replies.set(this.#activeKey, item.msgid);
     this.#saveDrafts();
@@ -121,7 +156,9 @@ export class Composer {
   correct(item) {
     const { kind, msgid, versions, about, time } = item;
     this.#corrections.set(this.#activeKey, { message: { kind, msgid, versions, about, time }, text: item.text });
-    this.#replaceText(item.text);
+    // The caret goes before the links to files, so that typing does not change them.
+    const comment = commentOf(item.text, findFileLinks(item));
+    this.#replaceText(comment === '' ? `\n${item.text}` : item.text, comment.length);
     this.#drawSubject();
     this.focus();
   }
@@ -130,9 +167,11 @@ export class Composer {
     this.#drafts = null;
     this.#replies = null;
     this.#corrections.clear();
+    this.#attachments.reset();
     this.#inputHistory = [];
     this.#activeKey = null;
     this.#field.value = '';
+    this.#files.showProblem('');
     this.#notes.drawSubject('');
   }
 
@@ -153,6 +192,7 @@ export class Composer {
   }
 
   #cancelSubject() {
+    if (!this.#corrected) this.#files.noteEdit();
     if (!this.#corrected) this.#replies.delete(this.#activeKey);
     this.#cancelCorrection(this.#activeKey);
     this.#drawSubject();
@@ -175,9 +215,14 @@ export class Composer {
     const text = this.#field.value;
     const key = this.#activeKey;
     this.#mentions.close();
+    this.#files.showProblem('');
     if (this.#corrected) return this.#submitCorrection(text);
     const isSecret = this.#chat.isSecret(text);
     const action = this.#chat.parse(text);
+    if (this.#attachments.current.length > 0 && (action === null || this.#takesAttachments(action))) {
+      const about = this.#replies.get(key);
+      return this.#attachments.queue({ kind: action?.kind ?? 'privmsg', text: action?.text ?? '', about });
+    }
     const isCommand = action?.do !== 'message' || isService(action.target);
     if (!this.#chat.submit(text, this.#replies.get(key)) || !this.#drafts) return;
     // A message that can be deleted must not stay here.
@@ -190,6 +235,23 @@ export class Composer {
     this.#replaceText('');
     // Sending may have opened another conversation.
     this.render(this.#chat.state);
+  }
+
+  /** Whether the parsed input is a message to the open conversation. Any other input leaves the attachments alone. */
+  #takesAttachments(action) {
+    return action?.do === 'message' && keyOf(action.target) === this.#chat.state.active;
+  }
+
+  /** Removes a draft that was sent with its attachments. Its conversation may no longer be the open one. */
+  #clearDraft(key) {
+    // The drafts must first follow any rename since the last frame.
+    this.render(this.#chat.state);
+    this.#drafts.delete(key);
+    this.#replies.delete(key);
+    if (key !== this.#activeKey || this.#corrected) return;
+    this.#recallsFirst = false;
+    this.#replaceText('');
+    this.#drawSubject();
   }
 
   #submitCorrection(text) {
@@ -264,8 +326,11 @@ export class Composer {
     this.#field.style.height = 'auto';
     this.#field.style.height = `${Math.min(this.#field.scrollHeight + 2, MAX_HEIGHT_PX)}px`;
     this.#drawHint();
+    this.#files.drawOffer();
+    this.#files.render();
     if (!this.#drafts) return;
     const correction = this.#corrections.get(this.#activeKey);
+    if (!correction && value !== this.#drafts.get(this.#activeKey)) this.#files.noteEdit();
     if (correction) this.#corrections.set(this.#activeKey, { ...correction, text: value });
     else this.#drafts.set(this.#activeKey, this.#chat.isSecret(value) ? '' : value);
     this.#saveDrafts();
@@ -288,6 +353,7 @@ export class Composer {
     this.#chat.drafts = {
       texts: this.#drafts.entries().filter(isStorable),
       replies: this.#replies.entries(),
+      attachments: this.#attachments.toStored(),
       corrections: this.#corrections.entries().filter(([key, { text }]) => isStorable([key, text])),
     };
   }

@@ -122,6 +122,10 @@ export function splitText(text, limit) {
   return pieces;
 }
 
+/** The ISUPPORT tokens with the upload URL and the size limit in bytes. Both are missing if files are turned off. */
+export const FILE_HOST = 'soju.im/FILEHOST';
+export const MAX_FILE_SIZE = 'chatroom.dev/MAXFILESIZE';
+
 /** The parameters of ISUPPORT that apply until the server sends its own. */
 export function defaultSupport() {
   return { CHANTYPES: '#', PREFIX: '(ov)@+', CHANMODES: 'beI,k,l,imnst', STATUSMSG: '@+', LINELEN: '512' };

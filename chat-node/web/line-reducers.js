@@ -1,7 +1,7 @@
 // Applies the lines from the server to the state: one reducer for each command or numeric. Unknown
 // lines are shown as text. Pure functions.
 
-import { fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
+import { FILE_HOST, fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
 import { newMember, readName, statusPrefix, sortMembers, withRank, withoutMember } from './members.js';
 import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo } from './channel-info.js';
 import { withChannelKey } from './channel-keys.js';
@@ -223,7 +223,11 @@ const REDUCERS = {
   },
 
   '005': (state, { params }) => ({ ...state, support: readSupport(state.support, params.slice(1, -1)) }),
-  '001': (state, context) => addText({ ...state, nick: context.params[0], isOperator: false }, context),
+  '001'(state, context) {
+    // Files may have been turned off since the previous session.
+    const support = readSupport(state.support, [`-${FILE_HOST}`]);
+    return addText({ ...state, support, nick: context.params[0], isOperator: false }, context);
+  },
   305: (state, context) => addText({ ...state, away: false }, context, 'You are no longer marked as away.'),
   306: (state, context) =>
     addText({ ...state, away: true }, context, 'You are marked as away. To end it, type /away without a reason.'),

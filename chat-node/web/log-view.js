@@ -3,6 +3,7 @@
 import { copyAsWritten } from './copying.js';
 import { h, reconcile, setText } from './dom.js';
 import { visibleItems } from './excerpt.js';
+import { FilePreviews } from './file-previews.js';
 import { buildRow } from './rows-view.js';
 import { findMessage, shownItems } from './shown-items.js';
 import { rows } from './timeline.js';
@@ -19,11 +20,14 @@ export class LogView {
   #older = document.getElementById('older');
   #rows = document.getElementById('rows');
   #toBottom = document.getElementById('to-bottom');
+  #previews = new FilePreviews(this.#log, () => this.#drawnKey !== null && this.render(this.#chat.state));
+  #drawnPreviewRevision = 0;
   #drawnRows = new Map();
   #scrollPositions = new Map();
   #drawnKey = null;
   #drawnBuffer = null;
   #atBottom = true;
+  #knownHeight = 0;
   #newBelow = 0;
   #drawnItems = null;
   #drawnExcerpt = null;
@@ -34,7 +38,7 @@ export class LogView {
 
   constructor(chat, actions) {
     this.#chat = chat;
-    this.#actions = actions;
+    this.#actions = { ...actions, previews: this.#previews };
     this.#log.addEventListener('scroll', () => this.#handleScroll(), { passive: true });
     this.#toBottom.addEventListener('click', () => this.#goToBottom());
     for (const type of ['wheel', 'pointerdown', 'keydown']) {
@@ -43,9 +47,7 @@ export class LogView {
     copyAsWritten(this.#rows);
     // Not one timer for midnight: it would stand still while the computer sleeps.
     setInterval(() => this.#drawnKey !== null && this.render(chat.state), DAY_CHECK_MS);
-    new ResizeObserver(() => {
-      if (this.#atBottom) this.#log.scrollTop = this.#log.scrollHeight;
-    }).observe(this.#log);
+    new ResizeObserver(() => this.#handleResize()).observe(this.#log);
   }
 
   /** Draws the changes since the last call. */
@@ -56,13 +58,17 @@ export class LogView {
     const day = new Date().toDateString();
     const switched = state.active !== this.#drawnKey;
     const isSame = buffer === this.#drawnBuffer && excerpt === this.#drawnExcerpt && day === this.#drawnDay;
-    if (!switched && isSame && state.jump === this.#doneJump) return this.#reportPosition();
+    this.#previews.noteState(state);
+    const havePreviewsChanged = this.#previews.revision !== this.#drawnPreviewRevision;
+    this.#drawnPreviewRevision = this.#previews.revision;
+    if (!switched && isSame && !havePreviewsChanged && state.jump === this.#doneJump) return this.#reportPosition();
     const addsOldRows = this.#drawnBuffer?.loading === 'before' || Boolean(this.#drawnBuffer?.reloading);
     this.#log.setAttribute('aria-busy', String(switched || addsOldRows || excerpt !== this.#drawnExcerpt));
     if (switched) this.#leaveConversation(state);
     const anchors = switched || this.#atBottom ? [] : this.#visibleAnchors();
     if (
       switched ||
+      havePreviewsChanged ||
       items !== this.#drawnItems ||
       buffer.marker !== this.#drawnBuffer?.marker ||
       day !== this.#drawnDay
@@ -116,7 +122,7 @@ export class LogView {
     reconcile(
       this.#rows,
       this.#drawnRows,
-      wanted,
+      wanted.map((each) => (each.item ? { ...each, stamp: each.stamp + this.#previews.stampOf(each.item) } : each)),
       (each) => this.#build(each),
       (element, each) => copyRow(this.#build(each), element),
     );
@@ -195,7 +201,14 @@ export class LogView {
     return Math.max(0, count(buffer) - count(this.#drawnBuffer));
   }
 
+  #handleResize() {
+    this.#knownHeight = this.#log.clientHeight;
+    if (this.#atBottom) this.#log.scrollTop = this.#log.scrollHeight;
+  }
+
   #handleScroll() {
+    // Scroll events precede resize notifications. A growing composer must not count as scrolling back.
+    if (this.#log.clientHeight !== this.#knownHeight) this.#handleResize();
     this.#updateAtBottom();
     this.#drawToBottom();
     this.#loadMore();
@@ -262,10 +275,16 @@ function copyChildren(changed, element) {
   [...changed.children].forEach((child, at) => {
     if (!known[at]) element.append(child);
     else if (child.matches('.said') && known[at].matches('.said')) copyChildren(child, known[at]);
-    else if (!child.matches('.words, .byline') || !child.isEqualNode(known[at])) known[at].replaceWith(child);
+    else if (!isSamePart(child, known[at])) known[at].replaceWith(child);
     known[at] = null;
   });
   for (const rest of known) rest?.remove();
+}
+
+function isSamePart(changed, known) {
+  // Previews change as they load, so they are compared by their links.
+  if (changed.matches('.files')) return changed.dataset.stamp === known.dataset.stamp;
+  return changed.matches('.words, .byline') && changed.isEqualNode(known);
 }
 
 function beginningText({ kind, name }) {

@@ -133,7 +133,7 @@ function shortenedLink({ href }, url) {
 }
 
 /** @param {string} text */
-function hiddenText(text) {
+export function hiddenText(text) {
   return h('span', { hidden: true }, text);
 }
 

@@ -2,6 +2,7 @@
 
 import { isHook } from './authors.js';
 import { h, icon, tint } from './dom.js';
+import { withFileNames } from './file-links.js';
 import { displayedText } from './markup.js';
 import { isLong } from './message-text.js';
 
@@ -75,7 +76,7 @@ export function excerptOf(text, from) {
 export function singleLinePreview(text, from = '') {
   const displayed = displayedText(text, from);
   const summary = isHook(from) ? displayed.replace(HOOK_LINK_TARGET, '') : displayed;
-  const characters = [...summary.replace(/\s+/g, ' ').trim()];
+  const characters = [...withFileNames(summary).replace(/\s+/g, ' ').trim()];
   return characters.slice(0, MAX_QUOTE_CHARACTERS).join('') + (characters.length > MAX_QUOTE_CHARACTERS ? '…' : '');
 }
 

@@ -1,6 +1,6 @@
 // Limits and wire format of multiline messages (IRCv3 draft/multiline). Pure functions.
 
-import { byteLength, splitText, textCapacity } from './irc.js';
+import { FILE_HOST, byteLength, splitText, textCapacity } from './irc.js';
 
 /** @import { Line, Message, MultilineLimits, Outgoing, State } from './types.js' */
 
@@ -35,11 +35,13 @@ export function readLimits(value = '') {
  */
 export function planMessages({ target, kind, text }, { nick, support, multiline }) {
   const capacity = textCapacity({ target, nick, support }) - (kind === 'action' ? ACTION_OVERHEAD_BYTES : 0);
-  if (multiline && kind !== 'action') return { pieces: [text], problem: exceededLimit(text, capacity, multiline) };
+  if (multiline && kind !== 'action') {
+    return { pieces: [text], problem: exceededLimit(text, capacity, multiline, support) };
+  }
   // Servers reject empty messages, so a blank line is sent as a space.
   const pieces = text.split('\n').flatMap((line) => splitText(line || ' ', capacity));
   if (pieces.length > MAX_SEPARATE_MESSAGES) {
-    return { pieces, problem: tooLongMessage(`${pieces.length} messages`, MAX_SEPARATE_MESSAGES) };
+    return { pieces, problem: tooLongMessage(`${pieces.length} messages`, MAX_SEPARATE_MESSAGES, support) };
   }
   const cutsLink = (text.match(/https?:\/\/\S+/g) ?? []).some((link) => byteLength(link) > capacity);
   return {
@@ -93,20 +95,23 @@ export function joinMultiline(opening, lines) {
  * @param {string} text
  * @param {number} capacity
  * @param {MultilineLimits} limits
+ * @param {State['support']} support
  */
-function exceededLimit(text, capacity, limits) {
+function exceededLimit(text, capacity, limits, support) {
   const bytes = byteLength(text);
-  if (bytes > limits.bytes) return tooLongMessage(`${bytes.toLocaleString('en')} bytes`, limits.bytes);
+  if (bytes > limits.bytes) return tooLongMessage(`${bytes.toLocaleString('en')} bytes`, limits.bytes, support);
   const lines = splitLosslessly(text, capacity).length;
-  return lines > limits.lines ? tooLongMessage(`${lines} lines`, limits.lines) : '';
+  return lines > limits.lines ? tooLongMessage(`${lines} lines`, limits.lines, support) : '';
 }
 
 /**
  * @param {string} size
  * @param {number} limit
+ * @param {State['support']} support
  */
-function tooLongMessage(size, limit) {
-  return `This text is too long: ${size}, the limit is ${limit.toLocaleString('en')}. Shorten it, or share it as a link.`;
+function tooLongMessage(size, limit, support) {
+  const alternative = FILE_HOST in support ? 'attach it as a file' : 'share it as a link';
+  return `This text is too long: ${size}, the limit is ${limit.toLocaleString('en')}. Shorten it, or ${alternative}.`;
 }
 
 /**

@@ -2,7 +2,8 @@
 
 import { isHook } from './authors.js';
 import { h, screenReaderText, icon, tint } from './dom.js';
-import { bodyElement, textNodes } from './message-body.js';
+import { commentOf } from './file-links.js';
+import { bodyElement, hiddenText, textNodes } from './message-body.js';
 import { foldButton, quoteButton, reactionButtons } from './message-parts.js';
 import { isLong } from './message-text.js';
 import { isHighlighted } from './unread.js';
@@ -27,7 +28,7 @@ const RECEIPTS = {
 
 /**
  * Creates the element of a row. `actions`: `{ openDirect(nick), resend(id), discard(id),
- * join(channel), fillGap(key), askKey(channel) }`, and those of `message-parts.js`.
+ * join(channel), fillGap(key), askKey(channel), previews }`, and those of `message-parts.js`.
  */
 export function buildRow(row, actions) {
   const element = (BUILDERS[row.kind] ?? buildEvent)(row, actions);
@@ -138,12 +139,16 @@ function buildAction({ item }, actions) {
 }
 
 function content(item, actions, ...lead) {
-  const body = bodyElement(item, actions.join);
-  const text = h('div', { class: `text${isLong(item) ? ' long' : ''}`, dir: 'auto' }, ...lead, body);
+  // Previews replace the links at the end of the text. The links remain as hidden text, so that they are copied.
+  const comment = { ...item, text: commentOf(item.text, actions.previews.filesOf(item)) };
+  const body = bodyElement(comment, actions.join);
+  if (comment.text !== item.text) body.append(hiddenText(item.text.slice(comment.text.length)));
+  const text = h('div', { class: `text${isLong(comment) ? ' long' : ''}`, dir: 'auto' }, ...lead, body);
   return [
     quoteButton(item, actions),
     h('div', { class: 'words' }, text, item.versions ? h('span', { class: 'edited' }, '(edited)') : null),
-    foldButton(item),
+    foldButton(comment),
+    actions.previews.build(item),
     reactionButtons(item, actions),
     deliveryError(item, actions),
   ];

@@ -2,6 +2,7 @@
 
 import { h, reconcile, setText, tint } from './dom.js';
 import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { withFileNames } from './file-links.js';
 import { plainText } from './formatting.js';
 import { snippet } from './search-query.js';
 
@@ -84,7 +85,8 @@ export class SearchDialog {
       this.#dialog.close();
       this.#chat.showMessage(conversation, msgid);
     };
-    const pieces = snippet(plainText(text), terms).map((each) => (each.isMatch ? h('mark', {}, each.text) : each.text));
+    const summary = withFileNames(plainText(text));
+    const pieces = snippet(summary, terms).map((each) => (each.isMatch ? h('mark', {}, each.text) : each.text));
     const byline = h(
       'span',
       { class: 'hit-byline' },

@@ -19,7 +19,7 @@ export class Page {
   #call;
   #dispose;
   #listeners = new Map();
-  #outages = false;
+  #tolerated = [];
 
   constructor(call, dispose) {
     this.#call = call;
@@ -51,12 +51,22 @@ export class Page {
 
   /** From now on the server may be down: failed WebSocket connections are not recorded. */
   tolerateOutages() {
-    this.#outages = true;
+    this.tolerate(FAILED_WEBSOCKET);
+  }
+
+  /** From now on, complaints that match the pattern are not recorded. */
+  tolerate(pattern) {
+    this.#tolerated.push(pattern);
+  }
+
+  /** Resolves to the parameters of the next DevTools event with this name. */
+  nextEvent(method) {
+    return bounded(`the browser reports ${method}`, new Promise((resolve) => this.#listen(method, resolve)));
   }
 
   hear(method, params) {
     const complaint = readComplaint(method, params);
-    if (complaint && !(this.#outages && FAILED_WEBSOCKET.test(complaint))) this.complaints.push(complaint);
+    if (complaint && !this.#tolerated.some((pattern) => pattern.test(complaint))) this.complaints.push(complaint);
     this.#listeners.get(method)?.forEach((tell) => tell(params));
     this.#listeners.delete(method);
   }

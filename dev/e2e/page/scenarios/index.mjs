@@ -12,6 +12,7 @@ import * as closedRooms from './closed-rooms.mjs';
 import * as corrections from './corrections.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
+import * as files from './files.mjs';
 import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
 import * as incident from './incident.mjs';
@@ -80,6 +81,7 @@ export const scenarios = [
   corrections,
   overnight,
   longMessages,
+  files,
   search,
   markup,
   messageLinks,

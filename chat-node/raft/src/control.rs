@@ -37,7 +37,7 @@ enum Stage {
     /// The Raft groups are not running yet. Without a cluster ID, the node is waiting to be bootstrapped or
     /// admitted. With a cluster ID, it is waiting for the groups to start.
     Waiting(MemberId, Option<ClusterId>),
-    Removed,
+    Removed(MemberId),
     Running(Arc<Node>),
 }
 
@@ -62,8 +62,8 @@ impl Control {
         *self.stage() = Stage::Waiting(member, cluster);
     }
 
-    pub(crate) fn set_removed(&self) {
-        *self.stage() = Stage::Removed;
+    pub(crate) fn set_removed(&self, member: MemberId) {
+        *self.stage() = Stage::Removed(member);
     }
 
     pub(crate) fn set_running(&self, node: &Arc<Node>) {
@@ -74,17 +74,16 @@ impl Control {
     pub fn node(&self) -> Option<Arc<Node>> {
         match &*self.stage() {
             Stage::Running(node) => Some(Arc::clone(node)),
-            Stage::Opening | Stage::Waiting(..) | Stage::Removed => None,
+            Stage::Opening | Stage::Waiting(..) | Stage::Removed(_) => None,
         }
     }
 
-    /// Returns this node's member ID, or `None` if the data directory is not open yet or the member was
-    /// removed.
+    /// Returns this node's member ID, or `None` if the data directory is not open yet.
     pub fn member_id(&self) -> Option<MemberId> {
         match &*self.stage() {
             Stage::Running(node) => Some(node.me),
-            Stage::Waiting(member, _) => Some(*member),
-            Stage::Opening | Stage::Removed => None,
+            Stage::Waiting(member, _) | Stage::Removed(member) => Some(*member),
+            Stage::Opening => None,
         }
     }
 
@@ -187,7 +186,7 @@ impl Control {
     pub fn cluster_status(&self) -> Cluster {
         let node = match &*self.stage() {
             Stage::Running(node) => Arc::clone(node),
-            Stage::Removed => return Cluster { membership: Membership::Removed, ..Cluster::default() },
+            Stage::Removed(_) => return Cluster { membership: Membership::Removed, ..Cluster::default() },
             Stage::Waiting(_, Some(id)) => {
                 return Cluster { id: id.to_string(), membership: Membership::Joining, ..Cluster::default() };
             }

@@ -94,6 +94,8 @@ pub enum DataDirError {
 /// Name of the marker file that exists while the data directory is being cleared. If the file is found at
 /// startup, clearing resumes.
 const CLEARING_MARKER_FILE: &str = "clearing";
+/// Name of the marker file that shows that the member has learned of its removal from the room.
+const REMOVED_MARKER_FILE: &str = "removed";
 
 /// Completes the clearing of a data directory. Does nothing unless [`CLEARING_MARKER_FILE`] exists.
 ///
@@ -106,6 +108,9 @@ fn finish_clearing(disk: &Arc<dyn Disk>) -> io::Result<()> {
     let imported = SnapshotStore::new(Arc::clone(disk)).imported_files().map_err(io::Error::other)?;
     for file in files.iter().filter(|file| is_data_file(&file.name) && !imported.contains(&file.name)) {
         disk.remove(&file.name)?;
+    }
+    if files.iter().any(|file| file.name == REMOVED_MARKER_FILE) {
+        disk.remove(REMOVED_MARKER_FILE)?;
     }
     Identity::remove(&**disk)?;
     disk.remove(CLEARING_MARKER_FILE)?;
@@ -252,6 +257,15 @@ impl DataDir {
         let groups = logs.into_iter().zip(snapshots);
         let groups = groups.map(|(log, snapshot)| RecoveredGroup { log, snapshot }).collect();
         (LockedWal { wal, lock }, groups)
+    }
+
+    /// Records that the member was removed from the room. Returns `false` if that was already recorded.
+    pub(crate) fn mark_removed(&self) -> Result<bool, DataDirError> {
+        match self.disk.create(REMOVED_MARKER_FILE).and_then(|_| self.disk.sync_dir()) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+            Err(source) => Err(DataDirError::Clear { path: self.disk.location(), source }),
+        }
     }
 
     /// Deletes this node's data after it was removed from the Raft cluster, so that it can join again as a

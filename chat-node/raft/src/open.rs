@@ -201,15 +201,7 @@ async fn open_member(
                 startup.open_data_dir().await?.clear_except_history(&all_shards)?;
             }
             Err(StartupInterruption::Removed { unreplicated_shards }) => {
-                control.set_removed();
-                warn_of_unreplicated_history(&unreplicated_shards);
-                on_wait(format!(
-                    "this member was removed from the room. The node joins as a new member in {} s",
-                    REJOIN_DELAY.as_secs()
-                ));
-                time::sleep(REJOIN_DELAY).await;
-                DataDir::open(Arc::clone(&environment.disk), &startup.new_identity(), &options.wal)?
-                    .clear_except_history(&unreplicated_shards)?;
+                startup.prepare_rejoin(&unreplicated_shards).await?;
             }
         }
     }
@@ -290,6 +282,26 @@ impl Startup<'_> {
         let (extents, snapshots) = self.load_initial_state(&node).await?;
         self.spawn_announcer(announcer, server_task);
         Ok(OpenedMember { store: RaftStore::new(node), member, lineage, extents, snapshots })
+    }
+
+    /// Clears the data directory of a removed member, except for the history of `unreplicated_shards`.
+    ///
+    /// The process that first learns of the removal waits for [`REJOIN_DELAY`]. A node that is started again
+    /// after that is evidently needed, and does not wait.
+    async fn prepare_rejoin(&self, unreplicated_shards: &[ShardId]) -> Result<(), OpenError> {
+        warn_of_unreplicated_history(unreplicated_shards);
+        let data_dir = self.open_data_dir().await?;
+        let is_newly_removed = data_dir.mark_removed()?;
+        if is_newly_removed {
+            self.control.set_removed(data_dir.identity.member);
+            (self.on_wait)(format!(
+                "this member was removed from the room. The node joins as a new member in {} s, or when it is \
+                 restarted",
+                REJOIN_DELAY.as_secs()
+            ));
+            time::sleep(REJOIN_DELAY).await;
+        }
+        Ok(data_dir.clear_except_history(unreplicated_shards)?)
     }
 
     /// Checks that the data directory belongs to this node, and completes a pending unsafe recovery.

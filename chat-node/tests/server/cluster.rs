@@ -151,9 +151,25 @@ fn a_removed_member_rejoins_under_a_new_id() {
     });
     exchange_message(&mut clients, 1, "two of us");
 
-    // Without its data directory, the node rejoins as a new member.
-    fs::remove_dir_all(&room.node_specs[2].data).expect("removed");
-    let again = room.start(2).wait_until_ready();
+    // A supervisor such as the kubelet restarts the process, which must not undo the removal.
+    let restarted = room.start(2);
+    let status = eventually("the room has responded to the restarted node", || {
+        let status = try_status(room.node_specs[2].admin)?;
+        let is_removed = status.cluster.as_ref()?.membership == Membership::Removed;
+        (is_removed || status.state == NodeState::Serving).then_some(status)
+    });
+    assert_eq!(status.cluster.expect("a Raft status").membership, Membership::Removed);
+    assert_eq!(status.member, id, "the operator restarts only a removed node that reports its ID");
+    drop(restarted);
+
+    // After another restart, the node rejoins as a new member without a delay.
+    let again = room.start(2);
+    eventually("the node serves", || {
+        let status = try_status(room.node_specs[2].admin)?;
+        assert_ne!(status.cluster?.membership, Membership::Removed);
+        (status.state == NodeState::Serving).then_some(())
+    });
+    let again = again.wait_until_ready();
     assert_ne!(try_status(room.node_specs[2].admin).expect("a status").member, id);
     clients.push(join_lounge(&again, "dan"));
     clients[0].wait("dan!");

@@ -90,7 +90,9 @@ impl Announcer {
             node: node.settings.node.clone(),
             shards: u16::try_from(node.groups.len() - 1).unwrap_or(u16::MAX),
             cluster: Some(node.cluster.0),
-            has_log: node.groups.iter().any(|group| group.metrics().last_log_index.is_some()),
+            // Raft's metrics are still empty at the first announcement. If they were used here, the leader would
+            // mistake a removed member for a new node and admit it again.
+            has_log: node.groups.iter().any(|group| group.log.inspect(|log| log.last().is_some())),
         };
         if node.directory().is_confirmed_leader(node.me.0) {
             return Ok(());

@@ -154,8 +154,17 @@ impl<'a> ClusterView<'a> {
     /// An ordinal is in use if its chat node reports being part of the cluster, or appears in the member list
     /// of a node that does.
     pub fn referenced_ordinals(&self, cluster_id: Option<&str>) -> BTreeSet<i32> {
-        let reported =
-            self.nodes.iter().filter_map(|node| Some((node.ordinal, reported_cluster(node, cluster_id)?)));
+        self.ordinals_referenced_by(|_| true, cluster_id)
+    }
+
+    /// Like [`Self::referenced_ordinals`], but uses only the reports of the nodes that match `is_included`.
+    pub fn ordinals_referenced_by(
+        &self,
+        is_included: impl Fn(&ClusterNode<'a>) -> bool,
+        cluster_id: Option<&str>,
+    ) -> BTreeSet<i32> {
+        let nodes = self.nodes.iter().filter(|node| is_included(node));
+        let reported = nodes.filter_map(|node| Some((node.ordinal, reported_cluster(node, cluster_id)?)));
         reported
             .flat_map(|(ordinal, reported)| {
                 let listed = reported.members.iter().filter_map(|member| self.ordinal_of(member));

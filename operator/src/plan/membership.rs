@@ -230,8 +230,12 @@ impl MembershipPlanner<'_> {
         };
         // Lagging nodes may still list former members. Prefer the membership that the directory shard's
         // leader reports, so that the pods of former members are not recreated.
-        let member_ordinals =
-            if self.cluster_view.directory_report.is_some() { in_directory() } else { referenced.clone() };
+        let member_ordinals = if self.cluster_view.directory_report.is_some() {
+            in_directory()
+        } else {
+            // A removed member whose container has restarted lists itself until it learns of its removal.
+            self.cluster_view.ordinals_referenced_by(|node| node.ordinal < present, self.cluster_id())
+        };
         let member_ordinals = member_ordinals
             .into_iter()
             .filter(|&ordinal| ordinal < present || self.has_pod_or_claim(ordinal));

@@ -33,6 +33,28 @@ fn scale_down_removes_members_from_the_highest_ordinal() {
 }
 
 #[test]
+fn stale_report_of_a_removed_member_does_not_bring_its_pod_back() {
+    let mut model = started(4);
+    let uids = uids(&model);
+    let stale_report = model.observed.nodes[&uids[3]].clone();
+    scale(&mut model, 3);
+    for _ in 0..20 {
+        if pods(&model).len() == 4 {
+            model.reconcile();
+            model.step_kubernetes();
+        }
+    }
+    // The container of the terminating pod has restarted, and the directory shard is electing a leader.
+    model.observed.nodes.insert(uids[3].clone(), stale_report);
+    for uid in &uids[..3] {
+        let Some(NodeView::Reported(status)) = model.observed.nodes.get_mut(uid) else { panic!("no report") };
+        status.cluster.as_mut().unwrap().groups[0].leader.clear();
+    }
+    model.reconcile();
+    assert_eq!(model.observed.objects.stateful_set.unwrap().spec.replicas, Some(3));
+}
+
+#[test]
 fn retain_policy_sets_claim_owner_references() {
     let mut model = started(3);
     let owned = |model: &Model| {

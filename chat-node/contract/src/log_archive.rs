@@ -5,6 +5,7 @@
 
 use std::{fmt, ops::RangeInclusive};
 
+use jiff::{Timestamp, fmt::temporal::Pieces};
 use serde::{Deserialize, Serialize};
 
 use crate::duration::Span;
@@ -20,6 +21,29 @@ pub const MAX_LAG_RANGE: RangeInclusive<Span> = Span::from_secs(5)..=Span::from_
 pub const SHUTDOWN_TIMEOUT: Span = Span::from_secs(20);
 /// Time after the archiver's last report at which a chat node removes the report from its status.
 pub const REPORT_LIFETIME: Span = Span::from_secs(15);
+
+/// Error message for a restore time without a UTC offset.
+pub const AMBIGUOUS_TIME_MESSAGE: &str =
+    "is ambiguous without a UTC offset: append Z for UTC, or an offset such as +01:00";
+/// Error message for a malformed restore time.
+pub const INVALID_TIME_MESSAGE: &str =
+    "must be a valid date and time in RFC 3339 format, such as 2026-12-25T14:04:59+01:00";
+
+/// Parses the target time of a restore. Besides RFC 3339, this accepts omitted seconds, a space before the
+/// offset, offsets without a colon, and `UTC`.
+///
+/// # Errors
+/// Returns a message for the user if the time is malformed or has no UTC offset.
+pub fn parse_restore_time(text: &str) -> Result<Timestamp, String> {
+    let normalized = text.trim().to_ascii_uppercase().replace("UTC", "Z");
+    let normalized = normalized.replace(" Z", "Z").replace(" +", "+").replace(" -", "-");
+    normalized.parse().map_err(|_| {
+        let lacks_offset = Pieces::parse(&normalized)
+            .is_ok_and(|pieces| pieces.time().is_some() && pieces.offset().is_none());
+        let problem = if lacks_offset { AMBIGUOUS_TIME_MESSAGE } else { INVALID_TIME_MESSAGE };
+        format!("`{text}` {problem}")
+    })
+}
 
 /// The status of the process that archives a room's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -37,8 +37,9 @@ use contract::{
     backup::Report,
     config::{LogConfig, NodeConfig},
     duration::Span,
+    log_archive::parse_restore_time,
 };
-use jiff::{Timestamp, civil::DateTime};
+use jiff::Timestamp;
 use tokio::{runtime, sync::mpsc, time::Instant};
 
 use super::{
@@ -59,7 +60,7 @@ pub(crate) struct Arguments {
     from: String,
     /// Restore the room as it was at this time, such as 2026-12-25T14:04:59+01:00. The log archive must cover
     /// the time; `chat-node backups` lists the covered times.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_restore_time)]
     time: Option<Timestamp>,
     /// Restore only if the room is empty. If it already has data, succeed without changing anything.
     #[arg(long)]
@@ -82,17 +83,6 @@ pub(crate) struct Arguments {
     /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-}
-
-fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let text = text.trim();
-    text.parse().map_err(|_| {
-        let problem = match text.parse::<DateTime>() {
-            Ok(_) => "a time without a UTC offset is ambiguous",
-            Err(_) => "expected a time in RFC 3339 format",
-        };
-        format!("{problem}: write it like 2026-12-25T13:04:59Z or 2026-12-25T14:04:59+01:00")
-    })
 }
 
 /// Restores the backup and returns the message to print.

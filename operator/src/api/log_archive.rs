@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, fmt};
 
-use contract::log_archive::{self, DEFAULT_MAX_LAG};
-use jiff::{Timestamp, fmt::temporal::Pieces};
+use contract::log_archive::{self, AMBIGUOUS_TIME_MESSAGE, DEFAULT_MAX_LAG, INVALID_TIME_MESSAGE};
+use jiff::Timestamp;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
@@ -12,10 +12,6 @@ use super::DurationText;
 const DATE_PATTERN: &str = "[0-9]{4}-[0-9]{2}-[0-9]{2}";
 const TIME_OF_DAY_PATTERN: &str = "[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.,][0-9]{1,9})?)?";
 const OFFSET_PATTERN: &str = " ?(Z|UTC|[-+][0-9]{2}(:?[0-9]{2})?)";
-const AMBIGUOUS_TIME_MESSAGE: &str =
-    "is ambiguous without a UTC offset: append Z for UTC, or an offset such as +01:00";
-const INVALID_TIME_MESSAGE: &str =
-    "must be a valid date and time in RFC 3339 format, such as 2026-12-25T14:04:59+01:00";
 
 /// Settings for continuous archiving of a room's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -62,17 +58,9 @@ impl fmt::Display for ArchiveGap {
 pub struct TimeText(pub String);
 
 impl TimeText {
-    /// Parses the time. Besides RFC 3339, this accepts omitted seconds, a space before the offset, offsets
-    /// without a colon, and `UTC`.
+    /// Parses the time with [`log_archive::parse_restore_time`].
     pub fn parse(&self) -> Result<Timestamp, String> {
-        let text = self.0.trim().to_ascii_uppercase().replace("UTC", "Z");
-        let text = text.replace(" Z", "Z").replace(" +", "+").replace(" -", "-");
-        text.parse().map_err(|_| {
-            let lacks_offset =
-                Pieces::parse(&text).is_ok_and(|pieces| pieces.time().is_some() && pieces.offset().is_none());
-            let problem = if lacks_offset { AMBIGUOUS_TIME_MESSAGE } else { INVALID_TIME_MESSAGE };
-            format!("`{}` {problem}", self.0)
-        })
+        log_archive::parse_restore_time(&self.0)
     }
 }
 

@@ -78,6 +78,7 @@ fn the_time_and_the_backup_select_what_is_restored() {
     let until = listed_ranges(list_command(&backups)).remove(0).until;
     for (time, expected) in [
         ("2999-01-01 00:00:00z", until.as_str()),
+        ("2999-01-01 00:00 UTC", until.as_str()),
         ("2001-01-01T00:00:00-05:00", "earliest time"),
         ("2026-12-25T14:05:00", "ambiguous"),
         ("yesterday", "RFC 3339"),

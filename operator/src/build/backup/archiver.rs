@@ -11,13 +11,13 @@ use k8s_openapi::{
 
 use super::{
     backup_metadata,
-    pod::{self, NodeAccess, PodOptions},
+    pod::{self, PodOptions},
 };
 use crate::{
     api::{BackupLocation, BackupVolume},
     build::hash,
     names,
-    validate::{Backup, Room},
+    validate::Room,
 };
 
 /// Termination grace period of the archiver: the time for its last uploads, plus a margin.
@@ -27,38 +27,17 @@ const MAX_AFFINITY_WEIGHT: i32 = 100;
 
 /// Builds the archiver's Deployment, or returns `None` if the room does not archive its log.
 pub(super) fn deployment(room: &Room) -> Option<Deployment> {
-    let Backup { spec, recipients, label, max_archive_lag, .. } = room.backup.as_ref()?;
-    let max_lag = (*max_archive_lag)?;
-    let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::new(room);
-    let mut args = vec![
-        "archive".to_owned(),
-        address,
-        format!("--to={}", pod::backup_directory(&spec.to, &room.namespace, &room.name)),
-        format!("--label={label}"),
-        certificates,
-        node_name,
-        format!("--max-lag={max_lag}"),
-    ];
-    args.extend(recipients.iter().map(|key| format!("--recipient={key}")));
-    let options = PodOptions {
-        args: Vec::new(),
-        location: &spec.to,
-        read_only: false,
-        resources: spec.resources.as_ref(),
-        env: Vec::new(),
-        volumes: vec![volume],
-        mounts: vec![mount],
-        restart_policy: "Always",
-    };
+    let backup = room.backup.as_ref()?;
+    let max_lag = backup.max_archive_lag?;
+    let mut options = PodOptions::for_upload(room, backup, "archive", "Always");
+    options.args.push(format!("--max-lag={max_lag}"));
     let mut template = pod::template(room, options);
     let pod = template.spec.get_or_insert_default();
-    // Replace the template's `--report` flag, because the archiver reports to the chat nodes.
-    pod.containers[0].args = Some(args);
     pod.termination_grace_period_seconds = Some(GRACE_PERIOD_SECONDS.cast_signed());
     let archiver_label = (names::ARCHIVER_OF_LABEL.to_owned(), room.name.clone());
     let labels = template.metadata.get_or_insert_default().labels.get_or_insert_default();
     labels.extend([archiver_label.clone()]);
-    if let BackupLocation::Volume(volume) = &spec.to {
+    if let BackupLocation::Volume(volume) = &backup.spec.to {
         labels.extend([volume_label(volume)]);
     }
     Some(Deployment {

@@ -8,7 +8,7 @@ use k8s_openapi::{
 
 use super::{
     backup_metadata,
-    pod::{self, NodeAccess, PodOptions},
+    pod::{self, PodOptions},
 };
 use crate::{
     build::hash,
@@ -25,34 +25,15 @@ pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 const MAX_WAIT_SECONDS: u64 = 120;
 
 pub(super) fn build(room: &Room, backup: &Backup, can_back_up: bool) -> CronJob {
-    let Backup { spec, keep_for, timeout, recipients, label, pending_retention_reduction, .. } = backup;
+    let Backup { spec, keep_for, timeout, pending_retention_reduction, .. } = backup;
     let name = names::backup(&room.name);
-    let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::new(room);
-    let mut args = vec![
-        "backup".to_owned(),
-        address,
-        format!("--to={}", pod::backup_directory(&spec.to, &room.namespace, &room.name)),
-        format!("--label={label}"),
-        format!("{KEEP_FLAG}{}", spec.keep),
-        certificates,
-        node_name,
-        format!("--wait={}", Span::from_secs(MAX_WAIT_SECONDS.min(timeout.as_secs() / 2))),
-    ];
-    args.extend(keep_for.map(|keep_for| format!("{KEEP_FOR_FLAG}{keep_for}")));
-    // Pass recipients as flags, not environment variables: an older image must reject them instead of storing
-    // an unencrypted backup.
-    args.extend(recipients.iter().map(|key| format!("--recipient={key}")));
-    let options = PodOptions {
-        args,
-        location: &spec.to,
-        read_only: false,
-        resources: spec.resources.as_ref(),
-        env: Vec::new(),
-        volumes: vec![volume],
-        mounts: vec![mount],
-        // A pod with a sidecar never fails, so the Job would not start a second pod.
-        restart_policy: "OnFailure",
-    };
+    // A pod with a sidecar never fails, so the Job would not start a second pod.
+    let restart_policy = "OnFailure";
+    let mut options = PodOptions::for_upload(room, backup, "backup", restart_policy);
+    options.args.push(format!("{KEEP_FLAG}{}", spec.keep));
+    options.args.extend(keep_for.map(|keep_for| format!("{KEEP_FOR_FLAG}{keep_for}")));
+    options.args.push(format!("--wait={}", Span::from_secs(MAX_WAIT_SECONDS.min(timeout.as_secs() / 2))));
+    options.args.push(pod::REPORT_FLAG.to_owned());
     let job = JobSpec {
         // Retry until the deadline.
         backoff_limit: Some(i32::MAX),

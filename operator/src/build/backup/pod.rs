@@ -19,7 +19,7 @@ use crate::{
     names,
     node_tls::NODE_DNS_NAME,
     quantity,
-    validate::Room,
+    validate::{Backup, Room},
 };
 
 const BACKUPS_VOLUME: &str = "backups";
@@ -28,9 +28,9 @@ const CA_VOLUME: &str = "bucket-ca";
 const CA_FILE: &str = "/etc/chat-bucket-ca/ca.crt";
 const CERTIFICATES_VOLUME: &str = "certificates";
 const CERTIFICATES_DIRECTORY: &str = "/etc/chat-backup";
-/// File to which the backup or restore command writes its report. Kubernetes copies the file into the pod's
+/// Flag that makes a backup or restore Job write its report to the file that Kubernetes copies into the pod's
 /// status.
-const REPORT_FILE: &str = "/dev/termination-log";
+pub(super) const REPORT_FLAG: &str = "--report=/dev/termination-log";
 
 /// The parts of a pod template that differ between backup and restore pods.
 pub struct PodOptions<'a> {
@@ -42,6 +42,39 @@ pub struct PodOptions<'a> {
     pub volumes: Vec<Volume>,
     pub mounts: Vec<VolumeMount>,
     pub restart_policy: &'static str,
+}
+
+impl<'a> PodOptions<'a> {
+    /// Returns the options for a `command` that copies data from the chat nodes to the backup destination.
+    pub(super) fn for_upload(
+        room: &Room,
+        backup: &'a Backup,
+        command: &str,
+        restart_policy: &'static str,
+    ) -> Self {
+        let Backup { spec, recipients, label, .. } = backup;
+        let NodeAccess { address, flags, volume, mount } = NodeAccess::new(room);
+        let mut args = vec![
+            command.to_owned(),
+            address,
+            format!("--to={}", backup_directory(&spec.to, &room.namespace, &room.name)),
+            format!("--label={label}"),
+        ];
+        args.extend(flags);
+        // Pass recipients as flags, not environment variables: an older image must reject them instead of
+        // storing an unencrypted backup.
+        args.extend(recipients.iter().map(|key| format!("--recipient={key}")));
+        Self {
+            args,
+            location: &spec.to,
+            read_only: false,
+            resources: spec.resources.as_ref(),
+            env: Vec::new(),
+            volumes: vec![volume],
+            mounts: vec![mount],
+            restart_policy,
+        }
+    }
 }
 
 /// The settings that a backup or restore pod needs to connect to the chat nodes' control ports.
@@ -77,7 +110,7 @@ pub fn backup_directory(location: &BackupLocation, namespace: &str, room: &str) 
 
 pub fn template(room: &Room, options: PodOptions<'_>) -> PodTemplateSpec {
     let PodOptions {
-        mut args,
+        args,
         location,
         read_only,
         resources,
@@ -86,7 +119,6 @@ pub fn template(room: &Room, options: PodOptions<'_>) -> PodTemplateSpec {
         mut mounts,
         restart_policy,
     } = options;
-    args.push(format!("--report={REPORT_FILE}"));
     let (mut account, mut env_from) = (None, None);
     match location {
         BackupLocation::Volume(volume) => {

@@ -106,6 +106,7 @@ fn build_job(
         sources.push(key_volume(&source.secret_key_ref));
         mounts.push(volumes::read_only(KEY_VOLUME, KEY_DIRECTORY));
     }
+    args.push(pod::REPORT_FLAG.to_owned());
     let options = PodOptions {
         args,
         location: from,

@@ -55,7 +55,8 @@ pub(super) fn build_list_job(
     let directory = pod::backup_directory(&settings.to, &source.backed_up_namespace, &source.backed_up_room);
     let root = directory.strip_suffix(&format!("/{}/{}", source.backed_up_namespace, source.backed_up_room));
     let task = pod::PodOptions {
-        args: Vec::new(),
+        // The list is read from the pod's log, because a long list does not fit into the pod's status.
+        args: vec!["backups".into(), format!("--from={directory}"), "--output=json".into()],
         location: &settings.to,
         read_only: true,
         resources: settings.resources.as_ref(),
@@ -70,9 +71,6 @@ pub(super) fn build_list_job(
     };
     let mut template = pod::template(&room, task);
     let spec = template.spec.get_or_insert_default();
-    // Without the builder's `--report`: a long list does not fit into a pod's status.
-    spec.containers[0].args =
-        Some(vec!["backups".into(), format!("--from={directory}"), "--output=json".into()]);
     spec.service_account_name
         .take_if(|name| !has_service_account && *name == names::service_account(&room.name));
     let job = Job {

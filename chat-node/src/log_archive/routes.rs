@@ -73,20 +73,19 @@ async fn serve_entries(shared_state: &SharedState, after: Option<&Cut>) -> Respo
             DataId::SINCE.0
         ));
     };
-    let read_buffer = || {
-        shared_state.archive_feed.with_buffer(|buffer| {
-            (buffer.read(data_id, after.unwrap_or(buffer.end()), MAX_BATCH_BYTES), buffer.end().clone())
-        })
-    };
     // Serve a backlog without waiting, because a truncated batch does not claim to be current.
-    if let (Ok(batch), end) = read_buffer()
-        && !batch.through.covers(&end)
-    {
+    let backlog = shared_state.archive_feed.with_buffer(|buffer| {
+        let after = after.filter(|after| buffer.exceeds_batch(after, MAX_BATCH_BYTES))?;
+        buffer.read(data_id, after, MAX_BATCH_BYTES).ok()
+    });
+    if let Some(batch) = backlog {
         return batch_response(&batch, Freshness::Truncated);
     }
     let caught_up = time::timeout(CATCH_UP_TIMEOUT, wait_until_caught_up(shared_state)).await;
     let caught_up = caught_up.unwrap_or_else(|_| Err("the node is behind the room's log".to_owned()));
-    let (read, end) = read_buffer();
+    let (read, end) = shared_state.archive_feed.with_buffer(|buffer| {
+        (buffer.read(data_id, after.unwrap_or(buffer.end()), MAX_BATCH_BYTES), buffer.end().clone())
+    });
     // Only a node that is up to date reports a gap. A stale node may still be in an earlier lineage.
     let batch = match (read, &caught_up) {
         (Ok(batch), Ok(())) if !end.covers(&batch.after) => {

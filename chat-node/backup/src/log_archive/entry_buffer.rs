@@ -111,15 +111,9 @@ impl EntryBuffer {
     /// `after` may come from another node, and may be ahead of this buffer in some shards. The batch still
     /// ends at a consistent cut, because the union of two consistent cuts is consistent.
     pub fn read(&self, data_id: DataId, after: &Cut, max_bytes: usize) -> Result<EntryBatch, Discontinuity> {
-        if !after.has_same_lineages(&self.end) {
-            return Err(Discontinuity::NewLineage);
-        }
-        if after.0.iter().zip(&self.start.0).any(|(after, start)| after.index < start.index) {
-            return Err(Discontinuity::Evicted);
-        }
         let mut batch = EntryBatch::empty(data_id, after.clone());
         let mut bytes = 0;
-        for buffered in self.entries.range(self.first_after(after)..).filter(|entry| entry.is_after(after)) {
+        for buffered in self.entries_after(after)? {
             batch.through.0[buffered.shard()] = buffered.progress;
             batch.entries.push(buffered.entry.clone());
             bytes += buffered.entry.memory_bytes();
@@ -128,6 +122,29 @@ impl EntryBuffer {
             }
         }
         Ok(batch)
+    }
+
+    /// Returns whether [`Self::read`] would stop before the newest entry. Copies no entries.
+    pub fn exceeds_batch(&self, after: &Cut, max_bytes: usize) -> bool {
+        let Ok(entries) = self.entries_after(after) else { return false };
+        let mut bytes = 0;
+        for buffered in entries {
+            if bytes >= max_bytes {
+                return true;
+            }
+            bytes += buffered.entry.memory_bytes();
+        }
+        false
+    }
+
+    fn entries_after(&self, cut: &Cut) -> Result<impl Iterator<Item = &BufferedEntry>, Discontinuity> {
+        if !cut.has_same_lineages(&self.end) {
+            return Err(Discontinuity::NewLineage);
+        }
+        if cut.0.iter().zip(&self.start.0).any(|(cut, start)| cut.index < start.index) {
+            return Err(Discontinuity::Evicted);
+        }
+        Ok(self.entries.range(self.first_after(cut)..).filter(|entry| entry.is_after(cut)))
     }
 
     /// Returns the queue offset of the oldest entry that follows `cut`.

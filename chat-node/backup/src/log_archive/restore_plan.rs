@@ -79,7 +79,7 @@ impl RestorePlan {
         let ranges = older.and_then(|older| self.inventory.ranges(&*self.source.folder, Some(&older)).ok());
         match ranges.unwrap_or_default().last() {
             Some(range) => format!(
-                ". Without it, the last time that can be restored is {}: set the time {HOW_TO_SET_TIME}, and select {} \
+                ". Without that backup, the last time that can be restored is {}: set the time {HOW_TO_SET_TIME}, and select {} \
                  {HOW_TO_SET_BACKUP}",
                 format_time(range.until),
                 range.start.backup
@@ -164,7 +164,8 @@ impl RestorePlan {
         let needed_until = self.target.or(archived_until);
         if selected.map(Timeline::latest_time) < needed_until {
             return Err(StorageError::permanent(format!(
-                "{} does not match the log archive, and may belong to another room{}",
+                "{} does not match the log archive, and may belong to another room. To restore it without the \
+                 archive, select {backup} {HOW_TO_SET_BACKUP}, and set no time{}",
                 self.source.location(),
                 self.fallback_hint()
             )));

@@ -302,6 +302,8 @@ fn a_buffer_reports_entries_that_it_cannot_provide() {
     room.register_node(2, 20);
     room.buffer.evict_archived(&start);
     let first = room.buffer.read(data_id, &start, 1).unwrap();
+    assert!(room.buffer.exceeds_batch(&start, 1));
+    assert!(!room.buffer.exceeds_batch(&first.through, 1), "the last entry fills a batch");
     assert_eq!(first.entries.len(), 1);
 
     room.buffer.shrink_to(room.buffer.memory_bytes() - 1);

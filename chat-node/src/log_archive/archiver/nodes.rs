@@ -74,8 +74,9 @@ impl From<String> for RequestError {
     }
 }
 
-/// The reason why no node provided new entries, or confirmed that there are none.
+/// The error returned when a request for log entries has failed on every chat node.
 pub(super) struct FetchError {
+    /// Lists the error of each node.
     pub(super) message: String,
     /// The reason that a node gave for no longer having the entries, if any node did.
     pub(super) gap_reason: Option<String>,

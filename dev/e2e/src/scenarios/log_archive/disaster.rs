@@ -27,7 +27,9 @@ pub(super) async fn restore_lost_namespace(archive: &Archive<'_>, room: Room<'_>
     let gap = room.get().await?["status"]["lastArchiveGap"].take();
     ensure!(gap.is_null(), "the archive has a gap after waking: {gap}");
     let earlier_messages = read_history(room, &[]).await?;
-    let pods = [archiver_pods(room).await?, room.pods().await?].concat();
+    let mut pods = [archiver_pods(room).await?, room.pods().await?].concat();
+    // The archiver's pod from before the hibernation may still be listed.
+    pods.retain(|pod| pod["status"]["phase"] == "Running");
 
     let mut acknowledged_at = Vec::new();
     if let Ok(Err(error)) = timeout(CHAT_DURATION, chat(room, &mut acknowledged_at)).await {

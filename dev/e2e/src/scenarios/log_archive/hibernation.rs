@@ -16,9 +16,8 @@ const LAST_MESSAGE: &str = "good night";
 pub(super) async fn hibernate_and_wake(archive: &Archive<'_>, room: Room<'_>) -> Result<()> {
     let mut client = connect_guest(room.irc_addresses(&[]).await?[0], "sleeper").await?;
     client.join("#lounge", WAIT_TIMEOUT).await?;
-    room.patch_spec(json!({"hibernated": true})).await?;
-    // The chat nodes keep serving for a few seconds after their pods have been deleted.
     send_message(&mut client, "#lounge", LAST_MESSAGE).await?;
+    room.patch_spec(json!({"hibernated": true})).await?;
     drop(client);
     room.wait_condition("Hibernated", "True", &[], WAIT_TIMEOUT).await?;
     // The object of a pod that has exited can remain for a moment.

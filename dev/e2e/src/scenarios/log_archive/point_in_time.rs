@@ -27,8 +27,7 @@ pub(super) async fn restore_dropped_channel(archive: &Archive<'_>, room: Room<'_
     room.wait_condition("Archived", "True", &["has a gap", "lineage"], WAIT_TIMEOUT).await?;
 
     let copy = archive.restore(room, "plaza-earlier", stateless_mode(), Some("2999-01-01T00:00:00Z")).await?;
-    let today = Timestamp::now().strftime("%Y-%m-%dT").to_string();
-    copy.wait_condition("Restored", "Unknown", &["2999-01-01", &today], WAIT_TIMEOUT).await?;
+    copy.wait_condition("Restored", "Unknown", &["2999-01-01", "The latest time"], WAIT_TIMEOUT).await?;
     let local_time = time.display_with_offset(tz::offset(1)).to_string().replace('T', " ");
     copy.patch_spec(json!({"restore": {"time": local_time}})).await?;
     wait_restored(copy).await?;

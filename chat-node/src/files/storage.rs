@@ -22,6 +22,8 @@ use tokio::time::timeout;
 
 /// Size of each part of a file except the last. It belongs to the storage format.
 pub(super) const PART_BYTES: u64 = 1 << 20;
+/// Size of one read from a directory. A download buffers up to three reads.
+const DIRECTORY_READ_BYTES: u64 = PART_BYTES / 4;
 const FORMAT: u32 = 1;
 const INFO_OBJECT: &str = "info.json";
 /// Timeout for one operation, including its retries.
@@ -107,15 +109,25 @@ impl Storage {
     /// Streams a range of a file's content.
     pub(super) fn read(&self, file: FileId, range: Range<u64>) -> BoxStream<'_, Result<Bytes, String>> {
         let Range { start, end } = range;
-        let read_part = move |index: u64| async move {
+        let step_bytes = match self.location {
+            Location::Directory(_) => DIRECTORY_READ_BYTES,
+            Location::S3 { .. } => PART_BYTES,
+        };
+        let read_step = move |step: u64| async move {
+            let step_start = step * step_bytes;
+            let index = step_start / PART_BYTES;
             let offset = index * PART_BYTES;
-            let range_in_part = start.saturating_sub(offset)..(end - offset).min(PART_BYTES);
+            let range_in_part = start.max(step_start) - offset..end.min(step_start + step_bytes) - offset;
             let options = GetOptions { range: Some(range_in_part.into()), ..GetOptions::default() };
             let part = self.store.get_opts(&self.object_path(file, &index.to_string()), options).await?;
-            Ok::<_, object_store::Error>(part.into_stream())
+            Ok::<_, object_store::Error>(match self.location {
+                // For a local file, `into_stream` would switch to a blocking thread for every 8 KiB.
+                Location::Directory(_) => stream::once(part.bytes()).boxed(),
+                Location::S3 { .. } => part.into_stream(),
+            })
         };
-        let parts = stream::iter(start / PART_BYTES..end.div_ceil(PART_BYTES)).then(read_part);
-        parts.try_flatten().map_err(|error| self.explain(Action::Read, &error)).boxed()
+        let steps = stream::iter(start / step_bytes..end.div_ceil(step_bytes)).then(read_step);
+        steps.try_flatten().map_err(|error| self.explain(Action::Read, &error)).boxed()
     }
 
     /// Deletes a complete or incomplete file. Succeeds if the file does not exist.
@@ -123,7 +135,10 @@ impl Storage {
         if let Location::Directory(directory) = &self.location {
             // `object_store` would leave the directory, and the temporary file of a write that a crash interrupted.
             let remove = async {
-                match tokio::fs::remove_dir_all(directory.join(file.to_string())).await {
+                let path = directory.join(file.to_string());
+                // Stop serving the file before its parts disappear. If this fails, the next step reports why.
+                let _ = tokio::fs::remove_file(path.join(INFO_OBJECT)).await;
+                match tokio::fs::remove_dir_all(path).await {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => Err(directory_error(error)),
                     _ => Ok(()),
                 }
@@ -147,7 +162,8 @@ impl Storage {
     /// Checks that `object` can be written and deleted.
     pub(super) async fn check_writable(&self, object: &str) -> Result<(), String> {
         let path = self.prefix.clone().join(object);
-        // A disk that has no space for a part must fail the check. A bucket may retain every deleted object.
+        // Write a full part to a directory, to detect a full disk. Write one byte to S3, because a versioned bucket
+        // retains every deleted object.
         let bytes = if matches!(self.location, Location::Directory(_)) { PART_BYTES as usize } else { 1 };
         self.write(&path, vec![0; bytes]).await?;
         self.run(Action::Delete, self.store.delete(&path)).await

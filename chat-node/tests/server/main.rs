@@ -11,6 +11,7 @@ mod deletions;
 mod disk;
 mod early_disconnects;
 mod fairness;
+mod files;
 mod floods;
 mod hibernation;
 mod hints;

@@ -28,7 +28,7 @@ const AUTOSCALER_PROPERTIES_FILTERSET: &str = "binary_id(elasticity::autoscaler)
 ///
 /// They cover every listener, failover of stateful and stateless rooms, backups, and compatibility with
 /// earlier releases. The JetStream tests run only with `--extended`, because nats-server has to be compiled.
-const STANDARD_SERVER_TEST_PREFIXES: [&str; 23] = [
+const STANDARD_SERVER_TEST_PREFIXES: [&str; 24] = [
     "accounts::",
     "admin::",
     "backup::encryption::each_private_key_opens_a_backup",
@@ -36,6 +36,7 @@ const STANDARD_SERVER_TEST_PREFIXES: [&str; 23] = [
     "cluster::no_message_is_lost_when_a_leader_is_killed",
     "cluster::without_quorum_the_room_is_read_only",
     "control::",
+    "files::requests::",
     "hooks::requests::",
     "http::",
     "lifecycle::",

@@ -1,8 +1,8 @@
 //! Deletes unused files by mark and sweep.
 //!
 //! A file is in use while a message from its uploader links to it. The leader finds these links by scanning the
-//! history, so the cleanup is independent of the many ways in which a message can be removed. If any part of the
-//! history is unreadable, nothing is deleted.
+//! history, so the cleanup is independent of the many ways in which a message can be removed. If the scan fails,
+//! nothing is deleted.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -27,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum delay before a node's first cleanup, and before the retry of a failed cleanup. It is short enough for
 /// nodes that restart often, and long enough for the operator to suspend cleanups after a data loss.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(600);
+/// Time after which the result of a scan is discarded, because an unused file may have been shared since.
+const MAX_SCAN_AGE: Duration = Duration::from_secs(120);
 /// Number of files that are deleted concurrently, and then removed from the file list with one command.
 const BATCH_FILES: usize = 16;
 
@@ -83,7 +85,15 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
     // A file that cannot be deleted must not hold up the others.
     let mut result = Ok(());
     let mut deleted_count = 0;
+    let scanned_at = Instant::now();
     for batch in unused.chunks(BATCH_FILES) {
+        if shared_state.config.borrow().files.as_ref() != Some(config) {
+            return Err("the settings changed during the cleanup, which will be repeated".to_owned());
+        }
+        if scanned_at.elapsed() > MAX_SCAN_AGE {
+            return result
+                .and(Err("the cleanup ran out of time, and will continue in a few minutes".to_owned()));
+        }
         let mut deleted = Vec::new();
         for (file, outcome) in
             batch.iter().zip(join_all(batch.iter().map(|file| storage.delete(*file))).await)
@@ -120,14 +130,14 @@ async fn find_unused_files(
         let old_files =
             files.filter(|(_, file)| file.owner == owner && file.uploaded_at_ms < uploaded_before_ms);
         let mut candidates = old_files.map(|(id, file)| (*id, file.uploader)).collect();
-        remove_shared_files(&mut candidates, &room, &segments).map_err(|error| error.to_string())?;
+        exclude_shared_files(&mut candidates, &room, &segments).map_err(|error| error.to_string())?;
         Ok(candidates.into_keys().collect())
     });
     scan.await.map_err(|error| error.to_string())?
 }
 
 /// Removes the files that their uploader has shared from `candidates`, which maps files to their uploaders.
-fn remove_shared_files(
+fn exclude_shared_files(
     candidates: &mut BTreeMap<FileId, AccountNumber>,
     room: &RoomSnapshot,
     segments: &SegmentStore,

@@ -10,7 +10,7 @@ use hyper::{
 use crate::listeners::http::{self, Body};
 
 /// The reason why a request failed. The message is shown to the user. Each `limit` is the configured text.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum RequestError {
     #[error("This room does not store files. An administrator can enable them with the setting `files`")]
     Disabled,

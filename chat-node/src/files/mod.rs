@@ -106,7 +106,7 @@ impl FileService {
     fn writable_storage(&self) -> Result<Arc<Storage>, String> {
         let state = self.lock();
         state.storage_check.clone().transpose()?;
-        state.storage.clone().ok_or_else(|| "this node is still opening it".to_owned())
+        state.storage.clone().ok_or_else(|| "this node has not opened the storage yet".to_owned())
     }
 
     fn lock(&self) -> MutexGuard<'_, ServiceState> {

@@ -2,7 +2,7 @@
 
 use std::{mem, net::IpAddr, sync::Arc, time::Duration};
 
-use chat_session::FileCommandError;
+use chat_session::{FileCommandError, Worker};
 use chat_state::{
     command::{FileCommand, FileId, FileReservation},
     outcome::Refusal,
@@ -15,7 +15,7 @@ use hyper::{
     header::{CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION},
     http::request::Parts,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     error::RequestError,
@@ -26,6 +26,7 @@ use super::{
 use crate::{
     admin::shared_state::{Phase, SharedState},
     listeners::http::{self, Body},
+    worker::pool::FILE_COMMIT_TIMEOUT,
 };
 
 /// Timeout for a whole upload.
@@ -65,6 +66,8 @@ struct Upload {
     config: Files,
     storage: Arc<Storage>,
     reservation: FileReservation,
+    /// The error for a chunked body that turns out to exceed the reservation.
+    overrun_error: RequestError,
     name: String,
     content_type: String,
     _slot: Slot,
@@ -101,22 +104,31 @@ impl Upload {
         let mut file = FileId([0; 16]);
         getrandom::fill(&mut file.0).expect("the system has random bytes");
         let instance = config.instance.clone();
-        let owner = shared_state
-            .worker_pool
-            .call(move |worker, _| worker.directory().files().totals().owner(instance.as_deref()));
-        let reservation = FileReservation {
-            file,
-            uploader,
-            owner: owner.await.ok_or_else(RequestError::shutting_down)?,
-            bytes,
-            max_account_bytes: limits.account_bytes,
-            max_total_bytes: limits.total_bytes,
+        let plan_reservation = move |worker: &mut Worker, _| {
+            let files = worker.directory().files();
+            let reservation = FileReservation {
+                file,
+                uploader,
+                owner: files.totals().owner(instance.as_deref()),
+                bytes,
+                max_account_bytes: limits.account_bytes,
+                max_total_bytes: limits.total_bytes,
+            };
+            (reservation, files.tightest_quota(&reservation))
         };
+        let (mut reservation, (free_bytes, quota_refusal)) =
+            shared_state.worker_pool.call(plan_reservation).await.ok_or_else(RequestError::shutting_down)?;
+        let mut overrun_error = RequestError::TooLarge { limit: config.max_file_size.clone() };
+        if declared_bytes.is_none() && (1..bytes).contains(&free_bytes) {
+            reservation.bytes = free_bytes;
+            overrun_error = request_error(FileCommandError::Refused(quota_refusal), &config);
+        }
         Ok(Self {
             shared_state: Arc::clone(shared_state),
             config,
             storage,
             reservation,
+            overrun_error,
             name,
             content_type,
             _slot: slot,
@@ -126,7 +138,14 @@ impl Upload {
     /// Stores the file, and returns its URL.
     async fn run(self, body: &mut Incoming) -> Result<String, RequestError> {
         let file = self.reservation.file;
-        self.commit(FileCommand::Reserve(self.reservation)).await?;
+        let started_at = Instant::now();
+        if let Err(error) = self.commit(FileCommand::Reserve(self.reservation)).await {
+            // A reservation that timed out may still be committed.
+            if started_at.elapsed() >= FILE_COMMIT_TIMEOUT {
+                tokio::spawn(undo(file, self.storage, self.shared_state));
+            }
+            return Err(error);
+        }
         if let Err(error) =
             timeout(UPLOAD_TIMEOUT, self.store(body)).await.unwrap_or(Err(RequestError::Interrupted))
         {
@@ -163,7 +182,7 @@ impl Upload {
             let Ok(mut data) = frame.map_err(|_| RequestError::Interrupted)?.into_data() else { continue };
             received_bytes += data.len() as u64;
             if received_bytes > reserved_bytes {
-                return Err(RequestError::TooLarge { limit: self.config.max_file_size.clone() });
+                return Err(self.overrun_error.clone());
             }
             while !data.is_empty() {
                 let free_bytes = part_capacity - part.len();
@@ -185,19 +204,23 @@ impl Upload {
     }
 
     async fn commit(&self, command: FileCommand) -> Result<(), RequestError> {
-        let Files { max_account_size, max_total_size, .. } = &self.config;
-        self.shared_state.worker_pool.commit_file_command(command).await.map_err(|error| match error {
-            FileCommandError::Refused(Refusal::AccountFileQuota) => {
-                RequestError::AccountQuota { limit: max_account_size.clone() }
-            }
-            FileCommandError::Refused(Refusal::RoomFileQuota) => {
-                RequestError::RoomQuota { limit: max_total_size.clone() }
-            }
-            FileCommandError::Refused(Refusal::ListFull) => RequestError::TooManyFiles,
-            // The upload took so long that a cleanup has removed its reservation.
-            FileCommandError::Refused(_) => RequestError::Interrupted,
-            FileCommandError::Unavailable(reason) => RequestError::Unavailable(reason),
-        })
+        let result = self.shared_state.worker_pool.commit_file_command(command).await;
+        result.map_err(|error| request_error(error, &self.config))
+    }
+}
+
+fn request_error(error: FileCommandError, config: &Files) -> RequestError {
+    match error {
+        FileCommandError::Refused(Refusal::AccountFileQuota) => {
+            RequestError::AccountQuota { limit: config.max_account_size.clone() }
+        }
+        FileCommandError::Refused(Refusal::RoomFileQuota) => {
+            RequestError::RoomQuota { limit: config.max_total_size.clone() }
+        }
+        FileCommandError::Refused(Refusal::ListFull) => RequestError::TooManyFiles,
+        // The upload took so long that a cleanup has removed its reservation.
+        FileCommandError::Refused(_) => RequestError::Interrupted,
+        FileCommandError::Unavailable(reason) => RequestError::Unavailable(reason),
     }
 }
 

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Timeout for committing a change to the file list. It outlasts a leader election.
-const FILE_COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const FILE_COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An accepted client connection that has not been registered with a worker yet.
 #[derive(Debug)]

@@ -69,8 +69,7 @@ impl Worker {
             return Err(forbidden("You are banned from this server"));
         }
         let number = self.directory().account_number(&name);
-        number
-            .ok_or_else(|| forbidden("This is possible once every node of this network runs the new version"))
+        number.ok_or_else(|| forbidden("Uploads are unavailable until all nodes are upgraded"))
     }
 
     fn check_attempt_limit(&self, host: &str, account: &str) -> Result<(), HttpAuthError> {

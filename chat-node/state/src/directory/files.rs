@@ -73,14 +73,24 @@ impl FileList {
         &self.totals
     }
 
+    /// Returns how many more bytes the uploader may store, and the refusal for exceeding that amount.
+    pub fn tightest_quota(&self, reservation: &FileReservation) -> (u64, Refusal) {
+        let account_bytes = self.bytes_by_uploader.get(&reservation.uploader).copied().unwrap_or(0);
+        let free_for_account = reservation.max_account_bytes.saturating_sub(account_bytes);
+        let free_in_room = reservation.max_total_bytes.saturating_sub(self.totals.bytes);
+        if free_for_account <= free_in_room {
+            (free_for_account, Refusal::AccountFileQuota)
+        } else {
+            (free_in_room, Refusal::RoomFileQuota)
+        }
+    }
+
     /// Checks that the quotas have room for a new file.
     pub fn check_quotas(&self, reservation: &FileReservation) -> Result<(), Refusal> {
         let bytes = reservation.bytes.max(MIN_CHARGED_BYTES);
-        let account_bytes = self.bytes_by_uploader.get(&reservation.uploader).copied().unwrap_or(0);
-        if bytes > reservation.max_account_bytes.saturating_sub(account_bytes) {
-            Err(Refusal::AccountFileQuota)
-        } else if bytes > reservation.max_total_bytes.saturating_sub(self.totals.bytes) {
-            Err(Refusal::RoomFileQuota)
+        let (free_bytes, refusal) = self.tightest_quota(reservation);
+        if bytes > free_bytes {
+            Err(refusal)
         } else if self.files.len() >= MAX_FILES {
             Err(Refusal::ListFull)
         } else {

@@ -59,9 +59,10 @@ impl Directory {
         }
     }
 
-    /// Returns a server ban that matches `nick` and `address`, or `account`, regardless of the user name.
+    /// Returns a server ban that matches `nick` and `address`, or `account`.
     ///
-    /// Used for clients that have not completed IRC connection registration yet, and for HTTP requests.
+    /// Used for clients that have not completed IRC connection registration yet, and for HTTP requests. Their
+    /// user name is unknown, so it is assumed to be the account name, as it is in most clients.
     pub fn find_ban_for_client(
         &self,
         nick: &str,
@@ -69,7 +70,9 @@ impl Directory {
         account: Option<&str>,
     ) -> Option<&ServerBan> {
         let shown = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
-        let prefixes = [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!*@{host}"));
+        let user = account.unwrap_or("*");
+        let prefixes =
+            [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!{user}@{host}"));
         self.find_matching_ban(&prefixes, account)
     }
 

@@ -1,0 +1,140 @@
+//! Runs the `messages` of `web/tests/notification-cases.json`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use chat_session::{PushMessage, PushRecipient};
+use chat_state::{
+    command::{Attribution, Message, MessageKind, NotificationLevel, Preference},
+    ids::PersonId,
+};
+use serde::Deserialize;
+
+use super::RecentMessages;
+use crate::push::testing::{CHANNEL, account, channel_message, direct_message, privmsg, shared_cases};
+
+#[test]
+fn the_same_messages_notify_as_in_the_web_client() {
+    for case in shared_cases::<Case>("messages") {
+        let expected = case.expect.iter().any(|result| result == "notifies");
+        assert_eq!(case.notifies(), expected, "{}", case.name);
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Case {
+    name: String,
+    conversation: String,
+    level: Option<String>,
+    kind: String,
+    recipient: User,
+    author: User,
+    ignored: bool,
+    reply_to: Option<User>,
+    read_versions: usize,
+    versions: Vec<CaseVersion>,
+    expect: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct User {
+    nick: String,
+    /// The account name, which is empty for a guest or a hook.
+    account: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct CaseVersion {
+    text: String,
+    no_broadcast: bool,
+    recipient_active: bool,
+}
+
+impl Case {
+    /// Passes all versions of the message through the rule, and returns whether the last version is pushed.
+    fn notifies(&self) -> bool {
+        let parent_author =
+            self.reply_to.as_ref().map(|user| PersonId::Account(account(&user.account).number));
+        let mut recent_messages = RecentMessages::default();
+        let mut earlier_msgids = Vec::new();
+        let mut read_up_to_ms = 0;
+        let mut unread_at_ms = None;
+        for (index, version) in self.versions.iter().enumerate() {
+            let message = self.message(version, &earlier_msgids);
+            // `Worker::read_push_batch` omits reactions, so they never reach the rule.
+            if !message.content.kind.is_text() {
+                return false;
+            }
+            let recipients = [self.push_recipient(version)];
+            unread_at_ms =
+                recent_messages.analyze(&message, parent_author, &recipients).notifies_at(&recipients[0]);
+            if index < self.read_versions {
+                read_up_to_ms = message.time_ms;
+            }
+            earlier_msgids.push(message.msgid.to_string());
+        }
+        // `Worker::authorize_push` applies the read marker in the same way.
+        unread_at_ms.is_some_and(|unread_at_ms| unread_at_ms > read_up_to_ms)
+    }
+
+    fn message(&self, version: &CaseVersion, earlier_msgids: &[String]) -> PushMessage {
+        let mut tags = Vec::new();
+        if version.no_broadcast {
+            tags.push("+chatroom.dev/no-broadcast".to_owned());
+        }
+        if !earlier_msgids.is_empty() {
+            tags.push(format!("+chatroom.dev/replaces={}", earlier_msgids.join(",")));
+        }
+        if self.kind == "invitation" {
+            tags.push("+chatroom.dev/invite=#other".to_owned());
+        }
+        let (kind, text) = match self.kind.as_str() {
+            "message" => (MessageKind::Privmsg, version.text.clone()),
+            "action" => (MessageKind::Privmsg, format!("\x01ACTION {}\x01", version.text)),
+            "notice" | "invitation" => (MessageKind::Notice, version.text.clone()),
+            "reaction" => (MessageKind::Tagmsg, String::new()),
+            other => panic!("unknown kind {other}"),
+        };
+        let author = (!self.author.account.is_empty()).then(|| account(&self.author.account));
+        let content = Message {
+            kind,
+            prefix: format!("{}!u@h", self.author.nick).into(),
+            tags: tags.join(";"),
+            attribution: Some(Attribution { author, ..Attribution::default() }),
+            ..privmsg(&text)
+        };
+        let position = earlier_msgids.len() as u64 + 1;
+        if self.is_direct() { direct_message(position, content) } else { channel_message(position, content) }
+    }
+
+    fn push_recipient(&self, version: &CaseVersion) -> PushRecipient {
+        PushRecipient {
+            account: account(&self.recipient.account).number,
+            names: vec![
+                self.recipient.account.to_ascii_lowercase(),
+                self.recipient.nick.to_ascii_lowercase(),
+            ],
+            preferences: Some(Arc::new(self.preferences())),
+            is_connected: true,
+            is_active: version.recipient_active,
+            targets: Vec::new(),
+        }
+    }
+
+    fn preferences(&self) -> BTreeSet<Preference> {
+        let conversation = if self.is_direct() { self.author.nick.clone() } else { CHANNEL.to_owned() };
+        let level = self.level.as_deref().map(|level| match level {
+            "all" => Preference::Notify(conversation, NotificationLevel::All),
+            "mentions" => Preference::Notify(conversation, NotificationLevel::Mentions),
+            "none" => Preference::Mute(conversation),
+            other => panic!("unknown level {other}"),
+        });
+        let silence = self.ignored.then(|| Preference::Silence(format!("~a:{}", self.author.account)));
+        level.into_iter().chain(silence).collect()
+    }
+
+    fn is_direct(&self) -> bool {
+        self.conversation == "direct"
+    }
+}

@@ -8,11 +8,13 @@ use std::{
 };
 
 use chat_protocol::{multiline, wire_sizes::MAX_CLIENT_LINE_BYTES};
+use contract::push::Push;
 use hyper::{
     HeaderMap, StatusCode,
     header::{HOST, HeaderValue, ORIGIN},
 };
 use proxy_protocol_rs::ParseError;
+use reqwest::Url;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tungstenite::{Message, WebSocket, protocol::Role};
 
@@ -31,6 +33,7 @@ use crate::{
         trusted_proxies::{Client, TrustedProxies},
         web::{self, RequestOutcome},
     },
+    push::mentions::Mentions,
     worker::websocket::{self, Decoder, Received, Violation},
 };
 
@@ -58,6 +61,28 @@ pub fn file_headers(input: &[u8]) {
     if let RequestedRange::Partial(range) = range::parse(&header, 1_000) {
         assert!(range.start < range.end && range.end <= 1_000, "{range:?}");
     }
+}
+
+/// Fuzzes the search for mentions, and the validation of push endpoints.
+///
+/// If an endpoint is accepted, the HTTP client's URL parser must find an allowed host and port in it. No host is
+/// resolved or contacted.
+pub fn push_input(input: &[u8]) {
+    let text = String::from_utf8_lossy(input);
+    assert!(!Mentions::find(&text).has_name(""));
+
+    let allowed_hosts = ["*.push.example:8443", "192.0.2.7", "[2001:db8::7]"].map(String::from).into();
+    let config = Push { allowed_hosts, ..Push::default() };
+    let Ok(service) = config.service_of(&text) else { return };
+    // Nothing is sent to an endpoint that the HTTP client rejects, such as a name with invalid Punycode.
+    let Ok(url) = Url::parse(&text) else { return };
+    assert_eq!(url.scheme(), "https");
+    // Like `service`, the authority omits the default port. It includes any credentials.
+    let is_allowed = match service.strip_prefix('*') {
+        Some(suffix) => url.authority().ends_with(suffix) && !url.authority().contains('@'),
+        None => url.authority() == service,
+    };
+    assert!(is_allowed, "{url} was accepted as an endpoint of {service}");
 }
 
 /// Fuzzes the WebSocket frame decoder.

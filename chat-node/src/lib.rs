@@ -12,6 +12,7 @@
 //! - `accounts/mod.rs` and `certificates/mod.rs` load the accounts and certificates that administrators
 //!   provide.
 //! - `hooks/mod.rs` serves incoming webhooks, and `files/mod.rs` serves file uploads.
+//! - `push/mod.rs` sends push notifications.
 //! - `backup/mod.rs` and `check.rs` implement the subcommands `backup`, `backups`, `restore` and `check`.
 
 mod accounts;
@@ -32,6 +33,7 @@ mod listeners;
 mod log_archive;
 mod logging;
 mod memory;
+mod push;
 mod worker;
 
 pub use memory::allocator::configure as configure_allocator;

@@ -21,6 +21,7 @@ use crate::{
     duration::Span,
     files::Files,
     hooks::Hook,
+    push::Push,
     sign_in_rules::SignInRule,
 };
 
@@ -64,6 +65,9 @@ pub struct NodeConfig {
     /// Enables file uploads on the web listeners. Requires feature level 6.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<Files>,
+    /// Enables push notifications (Web Push). Requires feature level 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub push: Option<Push>,
     /// Highest feature level (version of the log format) that this node allows the room to use. Set it to
     /// keep a rollback to an older release possible. If omitted, the room moves to the highest level that all
     /// nodes support. The level never decreases.
@@ -103,6 +107,7 @@ impl NodeConfig {
             chat: default.chat,
             hooks: default.hooks,
             files: default.files,
+            push: default.push,
             resume_window: default.resume_window,
             telemetry: Telemetry { level: default.telemetry.level, format: self.telemetry.format },
             ..self.clone()
@@ -532,6 +537,7 @@ impl Default for NodeConfig {
             chat: ChatSettings::default(),
             hooks: Vec::new(),
             files: None,
+            push: None,
             feature_level: None,
             resume_window: Span::from_secs(300),
             drain_deadline: Span::from_secs(30),
@@ -599,6 +605,7 @@ mod tests {
             "accounts",
             "hooks",
             "files",
+            "push",
             "keepChannels",
         ] {
             assert!(

@@ -42,3 +42,6 @@ pub const RESTRICTED_BROADCASTS: u16 = 6;
 
 /// First feature level (log format version) that supports file uploads.
 pub const FILES: u16 = 6;
+
+/// First feature level (log format version) that supports push notifications.
+pub const PUSH: u16 = 6;

@@ -114,10 +114,10 @@ pub struct SizeLimits {
     pub total_bytes: u64,
 }
 
-/// An invalid value in [`Files`].
+/// An invalid value in [`Files`] or [`Push`](crate::push::Push).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidSetting {
-    /// The key below `files`, which is the same in the configuration file and in the ChatRoom.
+    /// The key below `files` or `push`, which is the same in the configuration file and in the ChatRoom.
     pub key: &'static str,
     /// Describes the problem and how to fix it.
     pub problem: String,

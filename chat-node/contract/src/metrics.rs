@@ -60,3 +60,7 @@ pub const FILE_BYTES: &str = "chat_file_bytes";
 pub const FILE_STORAGE_UP: &str = "chat_file_storage_up";
 /// Gauge of the log archive's lag in seconds. It is absent unless an archiver has reported to the node recently.
 pub const ARCHIVE_LAG_SECONDS: &str = "chat_archive_lag_seconds";
+/// Counter of finished push notifications, with the label `result`.
+pub const PUSH_NOTIFICATIONS: &str = "chat_push_notifications";
+pub const PUSH_RETRIES: &str = "chat_push_retries";
+pub const PUSH_SKIPPED_EVENTS: &str = "chat_push_skipped_events";

@@ -10,6 +10,7 @@ mod message;
 mod modes;
 mod nested;
 mod preference;
+mod push;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -27,6 +28,7 @@ pub use self::{
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     preference::{NotificationLevel, Preference},
+    push::{PushCommand, PushTarget, VapidKey},
 };
 use crate::{
     deletions::{self, Deletion, GracePeriod},
@@ -75,6 +77,7 @@ impl Command {
             }
             Self::Directory(DirectoryCommand::SetPreference { .. }) => return Preference::SINCE,
             Self::Directory(DirectoryCommand::File(_)) => return FileCommand::SINCE,
+            Self::Directory(DirectoryCommand::Push(_)) => return PushCommand::SINCE,
             Self::Directory(
                 DirectoryCommand::ForgetAccount { .. } | DirectoryCommand::AnnounceAway { .. },
             ) => {
@@ -409,6 +412,7 @@ pub enum DirectoryCommand {
         is_set: bool,
     },
     File(FileCommand),
+    Push(PushCommand),
 }
 
 impl DirectoryCommand {

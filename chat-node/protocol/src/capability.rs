@@ -77,6 +77,9 @@ capabilities! {
     Preferences = "chatroom.dev/preferences",
     /// Sends the client each channel's lifetime and history limits.
     ChannelInfo = "chatroom.dev/channel-info",
+    WebPush = "draft/webpush",
+    /// The name under which soju introduced `draft/webpush`.
+    SojuWebPush = "soju.im/webpush",
 }
 
 impl Capability {

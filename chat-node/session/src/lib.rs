@@ -71,6 +71,7 @@ pub use worker::{
     hooks::{HookPost, HookResult},
     job_owner::JobOwner,
     passwords::{HashedPassword, PasswordJob, derive_password_keys, derive_salt},
+    push_feed::{PushBatch, PushCandidate, PushMessage, PushRecipient},
     reorder_buffer::ReorderBuffer,
     token_job::{ProviderUser, TokenJob, VerifiedToken},
 };

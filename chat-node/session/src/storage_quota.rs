@@ -39,6 +39,8 @@ pub(crate) enum StoredItem<'a> {
     FormerGuest,
     /// A device token of the account that all guests share.
     GuestDevice,
+    /// A new push subscription, with its endpoint.
+    PushSubscription(&'a str),
 }
 
 impl StoredItem<'_> {
@@ -56,6 +58,7 @@ impl StoredItem<'_> {
             Self::ChannelMask(mask) => 256 + 2 * mask.len() as u64,
             Self::AccessEntry | Self::Invitation | Self::FormerGuest => 256,
             Self::Preference(text) => 64 + text.len() as u64,
+            Self::PushSubscription(endpoint) => 512 + endpoint.len() as u64,
             Self::ReadMarker(target) => 8 + target.len() as u64,
         }
     }

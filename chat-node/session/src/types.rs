@@ -7,7 +7,7 @@ use chat_state::{
     command::{Fingerprint, FloodLimit},
     ids::{Generation, SessionId, UserId},
 };
-use contract::config::ConnectionLimits;
+use contract::{config::ConnectionLimits, push::Push};
 
 use crate::sign_in::rules::SignInRules;
 
@@ -104,6 +104,8 @@ pub struct SessionConfig {
     pub keep_channels: bool,
     /// `None` if file uploads are off.
     pub file_host: Option<FileHost>,
+    /// `None` if push notifications are off.
+    pub push: Option<Push>,
     /// Accounts whose owners may become server operators.
     pub server_operators: Vec<String>,
     /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.

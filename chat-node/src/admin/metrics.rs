@@ -8,8 +8,8 @@ use contract::metrics::{
     CONNECTIONS_CLOSED, DELIVERIES, EARLY_DISCONNECTS, FILE_BYTES, FILE_REQUESTS, FILE_STORAGE_UP, FILES,
     FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS, HISTORY_MAX_BYTES,
     HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES, LOG_BYTES,
-    LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ,
-    RESUMES_AFTER_LOSS, SHARD_POSITION,
+    LOOP_ITERATION_SECONDS, MESSAGES, PUSH_NOTIFICATIONS, PUSH_RETRIES, PUSH_SKIPPED_EVENTS,
+    QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
     collector::Collector,
@@ -21,6 +21,7 @@ use prometheus_client::{
 use crate::{
     admin::shared_state::SharedState,
     listeners::admission::RejectReason,
+    push::stats::PushResult,
     worker::stats::{BUCKET_BOUNDS_SECONDS, DurationHistogram, Totals},
 };
 
@@ -58,6 +59,7 @@ impl Collector for NodeCollector {
         self.encode_messages(&mut encoder, &totals)?;
         self.encode_hooks(&mut encoder)?;
         self.encode_files(&mut encoder)?;
+        self.encode_push(&mut encoder)?;
         self.encode_history(&mut encoder)?;
         self.encode_sessions(&mut encoder, &totals)?;
         self.encode_latencies(&mut encoder, &totals)?;
@@ -186,6 +188,32 @@ impl NodeCollector {
             ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
+    }
+
+    /// Encodes the counters of push notifications.
+    fn encode_push(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let stats = &self.0.push_stats;
+        for (name, help, counter) in [
+            (PUSH_RETRIES, "Requests to push services that failed temporarily", &stats.retries),
+            (
+                PUSH_SKIPPED_EVENTS,
+                "Events that expired before they were checked for notifications",
+                &stats.skipped_events,
+            ),
+        ] {
+            encode_single(
+                encoder,
+                (name, help, MetricType::Counter),
+                &ConstCounter::new(counter.load(Ordering::Relaxed)),
+            )?;
+        }
+        encode_family(
+            encoder,
+            (PUSH_NOTIFICATIONS, "Push notifications that were sent or dropped", MetricType::Counter),
+            "result",
+            PushResult::ALL
+                .map(|result| (result.metric_label().to_owned(), ConstCounter::new(stats.count(result)))),
+        )
     }
 
     /// Encodes the size and health of the message history.

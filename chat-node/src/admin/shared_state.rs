@@ -29,6 +29,7 @@ use crate::{
     listeners::admission::Admission,
     log_archive::feed::ArchiveFeed,
     logging,
+    push::stats::PushStats,
     startup::{file_descriptors, settings},
     worker::{
         pool::{WorkerCommand, WorkerPool},
@@ -57,6 +58,7 @@ pub(crate) struct SharedState {
     pub(crate) certificates: Certificates,
     pub(crate) hooks: Hooks,
     pub(crate) files: FileService,
+    pub(crate) push_stats: PushStats,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) segments: Arc<chat_history::SegmentStore>,
     pub(crate) archive_feed: Arc<ArchiveFeed>,

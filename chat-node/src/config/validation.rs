@@ -30,6 +30,9 @@ pub(super) fn validate(config: &NodeConfig) -> Result<(), (String, String)> {
     check_chat(config)?;
     check_hooks(config)?;
     check_files(config)?;
+    if let Some(push) = &config.push {
+        push.validate().map_err(|invalid| (format!("push.{}", invalid.key), invalid.problem))?;
+    }
     check_duration("drainDeadline", config.drain_deadline)?;
     check_duration("resumeWindow", config.resume_window)
 }

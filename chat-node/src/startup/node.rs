@@ -44,6 +44,7 @@ use crate::{
     },
     log_archive::feed::ArchiveFeed,
     memory::{self, budget::MemoryBudget},
+    push::{self, stats::PushStats},
     startup::{
         drain, file_descriptors,
         open_log::{self, OpenLog},
@@ -284,6 +285,7 @@ impl Node {
             certificates,
             hooks: Hooks::load(&config.hooks),
             files: FileService::new(authenticator, &budget),
+            push_stats: PushStats::default(),
             log: Arc::clone(&log),
             segments: Arc::clone(&segments),
             archive_feed: Arc::new(ArchiveFeed::new(budget.archive_buffer_bytes)),
@@ -388,6 +390,7 @@ impl Node {
                 let opened = Acceptor::start(listeners, &self.shared_state, provider);
                 acceptor = Some(opened.map_err(system_error("the acceptor thread"))?);
                 self.shared_state.set_phase(Phase::Serving);
+                tokio::spawn(push::start_when_configured(Arc::clone(&self.shared_state)));
                 let ListenerAddresses { irc, ircs, web, webs, admin, control, peer } = addresses;
                 tracing::info!(
                     %irc,
@@ -515,6 +518,7 @@ const _: () = {
     assert!(Accounts::SINCE.0 == contract::feature_level::ACCOUNTS);
     assert!(chat_state::deletions::SINCE.0 == contract::feature_level::GRACE_PERIOD);
     assert!(chat_state::command::FileCommand::SINCE.0 == contract::feature_level::FILES);
+    assert!(chat_state::command::PushCommand::SINCE.0 == contract::feature_level::PUSH);
 };
 
 fn job_runner(

@@ -40,6 +40,7 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
                 max_file_bytes: files.validate().ok()?.file_bytes,
             })
         }),
+        push: config.push.clone(),
         server_operators: config.accounts.operators.clone(),
         channel_operators: (config.chat.channels.iter())
             .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), channel.operators.clone()))

@@ -10,7 +10,8 @@ use chat_state::{
         FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate, HostKey, IdempotencyKey,
         Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, Message, MessageKind,
         ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period,
-        Preference, ProviderCommand, SignInProof, SignedIn, Target, TokenHash, UserModes,
+        Preference, ProviderCommand, PushCommand, PushTarget, SignInProof, SignedIn, Target, TokenHash,
+        UserModes, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -205,7 +206,19 @@ fn directory_commands() -> Vec<DirectoryCommand> {
         DirectoryCommand::AnnounceAway { user: UserId(1) },
         DirectoryCommand::SetPreference { preference: Preference::AccountsOnly, is_set: true },
         DirectoryCommand::File(FileCommand::Adopt { owner: FileOwner(1) }),
+        DirectoryCommand::Push(PushCommand::Checkpoint(vec![Position(3)])),
     ]
+}
+
+fn add_push_samples(list: &mut SampleList) {
+    let target = PushTarget { endpoint: "https://a".into(), public_key: vec![4, 5], auth_secret: [6; 16] };
+    let commands = vec![
+        PushCommand::SetKey(VapidKey { private_key: vec![1, 2], public_key: "BA".into() }.into()),
+        PushCommand::Subscribe { target: target.into(), stay_signed_in_ms: 7 },
+        PushCommand::Unsubscribe { account: ACCOUNT, endpoint: "https://a".into() },
+        PushCommand::Checkpoint(vec![Position(3)]),
+    ];
+    list.add_variants("push-command", commands);
 }
 
 fn add_file_samples(list: &mut SampleList) {
@@ -457,6 +470,7 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     list.add_variants("channel-command", channel_commands());
     add_identity_provider_samples(list);
     add_file_samples(list);
+    add_push_samples(list);
     list.add_variants(
         "target",
         vec![Target::Channel { channel: CHANNEL, min_rank: None }, Target::User { user: UserId(5) }],

@@ -58,6 +58,7 @@ pub const TARGETS: &[Target] = &[
         .with_base_memory_kib(256),
     Target::new("hook-payload", node::hook_payload),
     Target::new("file-headers", node::file_headers),
+    Target::new("push-input", node::push_input),
     Target::new("proxy-header", node::proxy_header),
     // The limit leaves room for the system's CA certificates.
     Target::new("postgres-url", configuration::fuzz_postgres_url).with_base_memory_kib(4096),

@@ -625,6 +625,7 @@ pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
         offline_messages: true,
         keep_channels: false,
         file_host: None,
+        push: None,
         reconnect_to: "*".to_owned(),
         password_iterations: 1,
         identity_provider: None,

@@ -376,7 +376,11 @@ impl Worker {
     /// Returns the rank (such as operator or voice) that ChanServ or the room's configuration grants to the
     /// user's account in the channel.
     pub(crate) fn rank_of_account(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberRank> {
-        let account = self.replicas.directory().account_of(user)?;
+        self.rank_granted_to(self.replicas.directory().account_of(user)?, channel_ref)
+    }
+
+    /// Like [`Self::rank_of_account`], for an account that may be offline.
+    pub(crate) fn rank_granted_to(&self, account: &Account, channel_ref: &ChannelRef) -> Option<MemberRank> {
         if let Some(registration) = self.replicas.shard(channel_ref.id.shard).registration(channel_ref.id) {
             return registration.rank_of(&account.id());
         }

@@ -180,7 +180,7 @@ impl Replicas {
     }
 
     /// Builds a history query for text messages only, without reactions and redactions.
-    pub(super) fn history_query<'a>(
+    pub(crate) fn history_query<'a>(
         &self,
         parts: impl IntoIterator<Item = ConversationPart<'a>>,
         page: PageRange,
@@ -195,7 +195,7 @@ impl Replicas {
 
     /// Returns the shard and log position that a msgid refers to, or `None` if this log did not issue the
     /// msgid.
-    pub(super) fn resolve_msgid(&self, msgid: MsgId) -> Option<(ShardId, Position)> {
+    pub(crate) fn resolve_msgid(&self, msgid: MsgId) -> Option<(ShardId, Position)> {
         let shard = self.channels().get(usize::try_from(msgid.stream.shard).ok()?.checked_sub(1)?)?;
         let position = Position(msgid.position);
         let is_known = position <= shard.position() && shard.lineage_at(position).0 == msgid.stream.lineage;

@@ -19,7 +19,7 @@ use crate::{
 const STORE_ALL_INVITATIONS_SINCE: FeatureLevel = FeatureLevel(6);
 
 /// Message tag on the NOTICE as which an invitation is stored in history. Its value is the channel name.
-const INVITE_TAG: &str = "+chatroom.dev/invite";
+pub(crate) const INVITE_TAG: &str = "+chatroom.dev/invite";
 
 impl Request<'_> {
     pub(crate) fn invite(&mut self, line: &Line<'_>) -> LineOutcome {
@@ -138,7 +138,7 @@ impl Replicas {
 
     /// Returns whether the user has a connected client. Detached sessions do not count, because they may
     /// expire without being resumed.
-    fn is_connected(&self, user: UserId) -> bool {
+    pub(crate) fn is_connected(&self, user: UserId) -> bool {
         let directory = self.directory();
         let sessions = directory.user(user).into_iter().flat_map(|found| &found.sessions);
         sessions.filter_map(|id| directory.session(*id)).any(|session| !session.is_detached())

@@ -12,7 +12,7 @@
 //! - Messages: `message.rs`, `multiline.rs`, `redact.rs`.
 //! - History: `history.rs`, `history_page.rs`, `history_reply.rs`, `search.rs`, `read_marker.rs`.
 //! - Users: `users.rs` (WHOIS), `who.rs`, `monitor.rs`, `preferences.rs`, `account.rs` (NickServ),
-//!   `session.rs` (NICK, QUIT).
+//!   `session.rs` (NICK, QUIT), `web_push.rs`.
 //! - The server: `server.rs` (MOTD), `server_operator.rs`.
 
 mod account;
@@ -23,7 +23,7 @@ mod history;
 mod history_page;
 mod history_reply;
 pub(crate) mod input;
-mod invite;
+pub(crate) mod invite;
 mod kick;
 mod list;
 mod long_reply;
@@ -41,6 +41,7 @@ mod session;
 mod table;
 pub(crate) mod timers;
 mod users;
+mod web_push;
 mod who;
 
 use chat_protocol::{Capability, Line, numeric};

@@ -175,6 +175,8 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
     command("WALLOPS", "<text>").required_params(1).handler(|request, line| request.announce(line)),
     command("WEBIRC", "<password> <gateway> <host> <address> [<options>]")
         .unregistered_handler(|request, line| request.handle_webirc(line)),
+    command("WEBPUSH", "REGISTER <endpoint> <keys> | UNREGISTER <endpoint>")
+        .handler(|request, line| request.web_push(line)),
     command("WHO", "<channel, nick or mask> [%<fields>[,<token>]]")
         .sent_per_channel()
         .handler(|request, line| request.who(line)),

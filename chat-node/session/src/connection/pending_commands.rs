@@ -124,6 +124,10 @@ pub(crate) enum PendingKind {
         verb: &'static str,
         subject: String,
     },
+    WebPush {
+        subcommand: String,
+        endpoint: String,
+    },
 }
 
 /// The connection on this worker that submitted a command to the log, and the details needed to reply.

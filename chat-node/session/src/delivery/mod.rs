@@ -209,8 +209,13 @@ impl Worker {
             EventKind::LevelRaised { level } if *level > FeatureLevel::SUPPORTED => {
                 self.stop_reason = Some(StopReason::UnsupportedLevel(*level));
             }
-            EventKind::LevelRaised { .. } if shard == ShardId::DIRECTORY && self.file_host().is_some() => {
-                self.broadcast_file_host_tokens();
+            EventKind::LevelRaised { .. } if shard == ShardId::DIRECTORY => {
+                self.broadcast_feature_tokens(&Default::default());
+            }
+            EventKind::Noted
+                if let Command::Directory(DirectoryCommand::Push(command)) = &proposal.command =>
+            {
+                self.on_push_command_applied(command, requester);
             }
             EventKind::Opened { .. }
             | EventKind::SessionOpened { .. }

@@ -130,6 +130,9 @@ impl Worker {
             ];
             offered = rich.into_iter().fold(offered, Capabilities::without);
         }
+        if self.push_config().is_none() {
+            offered = offered.without(Capability::WebPush).without(Capability::SojuWebPush);
+        }
         offered
     }
 }

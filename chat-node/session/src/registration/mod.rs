@@ -1,11 +1,13 @@
 //! Connection registration: CAP, followed by NICK, USER and PASS, or by RESUME instead of those three.
 //!
 //! `capabilities.rs` negotiates capabilities, `open_session.rs` requests the session from the directory shard, and
-//! `welcome.rs` sends the welcome numerics and ISUPPORT. `operator_reserve.rs` admits server operators to a
+//! `welcome.rs` sends the welcome numerics and ISUPPORT, and `feature_tokens.rs` the tokens that can change later.
+//! `operator_reserve.rs` admits server operators to a
 //! full node.
 
 mod capabilities;
 mod early_account;
+pub(crate) mod feature_tokens;
 mod nick_requests;
 mod open_session;
 pub(crate) mod operator_reserve;

@@ -83,10 +83,7 @@ impl<Who> Request<'_, Who> {
         } else {
             tokens
         };
-        let tokens = match self.worker.file_host() {
-            Some(host) => host.add_tokens(tokens),
-            None => tokens,
-        };
+        let tokens = self.worker.feature_tokens().add_to(tokens);
         let client = self.client_name();
         self.reply(|server, out| tokens.write(out, server, &client));
     }

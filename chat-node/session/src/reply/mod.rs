@@ -78,8 +78,10 @@ impl<Who> Request<'_, Who> {
     ) {
         let connection = self.connection();
         // The UTF8ONLY specification defines `INVALID_UTF8` for all clients, regardless of capabilities.
+        // Every client that sends WEBPUSH knows its replies.
         let understood = connection.has(Capability::StandardReplies)
             || code == "INVALID_UTF8"
+            || command == "WEBPUSH"
             || capability_defining_replies(command).is_some_and(|capability| connection.has(capability));
         let client = self.client_name();
         self.reply(|server, out| {

@@ -185,6 +185,9 @@ impl Worker {
                 request.connection_mut().token_confirmation = Some(TokenConfirmation::Rejected);
             }
             Refusal::Gap { .. } | Refusal::UnknownNode => request.send_unknown_result(kind),
+            _ if let PendingKind::WebPush { subcommand, endpoint } = kind => {
+                request.reject_web_push(subcommand, endpoint, refusal);
+            }
             // The token was already invalid, so the sign-out counts as successful.
             Refusal::NoChange if *kind == PendingKind::SignOut => request.reply_device_change(kind),
             refusal if request.reply_account_refusal(kind, refusal) => {}
@@ -292,6 +295,7 @@ impl PendingKind {
             Self::ServerOperator => "OPER",
             Self::Announce => "WALLOPS",
             Self::Kill { .. } => "KILL",
+            Self::WebPush { .. } => "WEBPUSH",
         }
     }
 
@@ -325,6 +329,7 @@ impl PendingKind {
             | Self::SignOut
             | Self::OpenMailbox
             | Self::ConfirmToken
+            | Self::WebPush { .. }
             | Self::Quit => "*",
         }
     }

@@ -225,10 +225,8 @@ impl Worker {
             LineWriter::begin(out).command(server, "RESUME").param("SUCCESS").param(&nick).finish();
         });
         self.send_resume_token(id, &token);
-        // Uploads may have been turned on by the rollout that made the client reconnect.
-        if self.file_host().is_some() {
-            self.for_connection(id).send_file_host_tokens();
-        }
+        // A feature may have been turned on by the rollout that made the client reconnect.
+        self.for_connection(id).send_feature_tokens(&Default::default());
         let diverged_shards = self.replicas.diverged_shards(&seen);
         let (seen, lost) = self.replicas.resume_positions(&seen);
         self.counters.resumed_after_loss += u64::from(!lost.is_empty());

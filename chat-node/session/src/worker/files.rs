@@ -1,18 +1,14 @@
-//! The session layer's part of file uploads: advertising them to clients, and proposing changes to the file list.
+//! Proposes changes to the list of uploaded files, and reports the results to the I/O layer.
 
 use std::mem;
 
-use chat_protocol::isupport::Isupport;
 use chat_state::{
     command::{Command, DirectoryCommand, FileCommand},
     ids::ShardId,
     outcome::{Outcome, Refusal},
 };
 
-use crate::{request::Request, types::FileHost, worker::Worker};
-
-const URL_TOKEN: &str = "soju.im/FILEHOST";
-const MAX_SIZE_TOKEN: &str = "chatroom.dev/MAXFILESIZE";
+use crate::worker::Worker;
 
 /// The reason why a [`FileCommand`] has not taken effect.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,27 +20,7 @@ pub enum FileCommandError {
 
 pub type FileCommandResult = Result<(), FileCommandError>;
 
-impl FileHost {
-    pub(crate) fn add_tokens(&self, tokens: Isupport) -> Isupport {
-        tokens.token(URL_TOKEN, &self.upload_url).token(MAX_SIZE_TOKEN, self.max_file_bytes)
-    }
-}
-
 impl Worker {
-    /// Returns the room's file host, or `None` if uploads are off or the feature level is too low.
-    pub(crate) fn file_host(&self) -> Option<&FileHost> {
-        self.config.file_host.as_ref().filter(|_| self.directory().level() >= FileCommand::SINCE)
-    }
-
-    /// Tells all clients that uploads were turned on, turned off or reconfigured.
-    pub(crate) fn broadcast_file_host_tokens(&mut self) {
-        let registered =
-            self.connections.iter_strided(0, 1).filter(|(_, connection)| connection.identity().is_some());
-        for id in registered.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.for_connection(id).send_file_host_tokens();
-        }
-    }
-
     /// Proposes a change to the file list. [`Self::take_file_results`] returns the result.
     pub fn propose_file_command(&mut self, command: FileCommand) {
         match self.check_file_command(&command) {
@@ -90,17 +66,5 @@ impl Worker {
     /// command may get no result.
     pub fn take_file_results(&mut self) -> Vec<(FileCommand, FileCommandResult)> {
         mem::take(&mut self.file_results)
-    }
-}
-
-impl<Who> Request<'_, Who> {
-    /// Sends an `RPL_ISUPPORT` that sets the tokens for uploads, or removes them if uploads are off.
-    pub(crate) fn send_file_host_tokens(&mut self) {
-        let tokens = match self.worker.file_host() {
-            Some(host) => host.add_tokens(Isupport::new()),
-            None => Isupport::new().flag(&format!("-{URL_TOKEN}")).flag(&format!("-{MAX_SIZE_TOKEN}")),
-        };
-        let client = self.client_name();
-        self.reply(|server, out| tokens.write(out, server, &client));
     }
 }

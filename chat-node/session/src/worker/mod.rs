@@ -6,7 +6,7 @@
 //! - `address_budgets.rs` rate-limits the work that one address causes, and `burst_log.rs` logs the sources of
 //!   floods.
 //! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `job_owner.rs`, `hooks.rs`,
-//!   `files.rs` and `backlog.rs` form the interface to the I/O layer.
+//!   `files.rs`, `push.rs`, `push_feed.rs` and `backlog.rs` form the interface to the I/O layer.
 
 pub(crate) mod accept_queue;
 mod address_budgets;
@@ -21,6 +21,8 @@ pub(crate) mod monitors;
 pub(crate) mod outbox;
 pub(crate) mod passwords;
 pub(crate) mod presence_budget;
+mod push;
+pub(crate) mod push_feed;
 pub(crate) mod reorder_buffer;
 pub(crate) mod token_job;
 pub(crate) mod user_activity;
@@ -159,11 +161,9 @@ impl Worker {
     /// and connections are kept.
     pub fn reconfigure(&mut self, config: SessionConfig) {
         let created = std::mem::take(&mut self.config.created);
-        let previous_file_host = self.file_host().cloned();
+        let previous_tokens = self.feature_tokens();
         self.config = SessionConfig { worker: self.config.worker, created, ..config };
-        if self.file_host() != previous_file_host.as_ref() {
-            self.broadcast_file_host_tokens();
-        }
+        self.broadcast_feature_tokens(&previous_tokens);
     }
 
     /// Adds a newly accepted connection, and returns its ID.

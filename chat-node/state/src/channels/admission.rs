@@ -13,7 +13,8 @@ use crate::{
         channel::{MAX_INVITATIONS, MaskSubject},
     },
     command::{
-        ChannelFlag, DeletedAccount, Invitee, JoiningAccount, ListKind, MemberRank, ModeChange, Period,
+        ChannelFlag, DeletedAccount, Identity, Invitee, JoiningAccount, ListKind, MemberRank, ModeChange,
+        Period,
     },
     event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
@@ -100,6 +101,23 @@ impl ChannelShard {
             invite_only: earlier.invite_only || self.invitation_position(channel.id, user, None).is_some(),
             key: earlier.key || channel.key.as_deref() == key,
         }
+    }
+
+    /// Returns whether an account has the channel in its channel list, and could join it now with the given
+    /// `nick!user@host` and identity. The member limit is ignored, because it does not revoke access.
+    pub fn may_rejoin(
+        &self,
+        channel: &Channel,
+        entrant: JoiningAccount,
+        prefix: &str,
+        identity: &Identity,
+    ) -> bool {
+        let subject = self.mask_subject(prefix, Some(identity));
+        let exemptions = self.account_exemptions(entrant.account, channel.id);
+        // An offline account has no user ID. `HOOK` stands in for one, because it never has an invitation.
+        let admission = self.check_admission(channel, (UserId::HOOK, &subject), exemptions, Some(entrant));
+        self.has_account_channel(entrant.account, channel.id)
+            && matches!(admission, Ok(()) | Err(Refusal::ChannelFull))
     }
 
     /// Checks that a non-member may join the channel, given its bans, modes and member limit.

@@ -19,6 +19,7 @@ use crate::{
         devices::Devices,
         former_users::FormerUsers,
         managed_accounts::PendingAccountDeletions,
+        push::PushState,
         read_markers::ReadMarkers,
     },
     entry::Origin,
@@ -69,6 +70,8 @@ pub struct Accounts {
     pub(super) pending_deletions: PendingAccountDeletions,
     #[serde(skip)]
     pub(super) numbers: AccountNumbers,
+    #[serde(skip)]
+    pub(super) push: PushState,
     /// Index from case-folded account name to its signed-in users. Derived from `signed_in`.
     #[serde(skip)]
     users: AccountIndex<UserId>,
@@ -315,7 +318,7 @@ impl Accounts {
         self.certificates.remove_account(name);
         self.identities.remove_account(name);
         self.attestations.remove_account(name);
-        self.devices.remove_account(name);
+        self.sign_out_devices(name);
         let users: Vec<UserId> = self.users_of(name).collect();
         self.schedule_close_of_absent_users(name);
         for user in &users {
@@ -638,7 +641,7 @@ impl Directory {
             self.accounts.numbers.assign(&key);
         }
         // Revoke the device tokens, which may have been obtained with the old password.
-        self.accounts.devices.remove_account(&key);
+        self.accounts.sign_out_devices(&key);
         self.accounts.accounts.insert(key, Arc::new(account));
     }
 }

@@ -102,7 +102,11 @@ impl Directory {
         match command {
             Command::Common(command) => self.execute_common_command(command),
             Command::Channel(_) => Err(Refusal::Malformed),
-            Command::Directory(command) => self.execute_directory_command(proposal, command),
+            Command::Directory(command) => {
+                let (actor, event) = self.execute_directory_command(proposal, command)?;
+                self.track_session_device(proposal.origin, command, &event);
+                Ok((actor, event))
+            }
         }
     }
 
@@ -205,6 +209,7 @@ impl Directory {
             DirectoryCommand::File(command) => {
                 self.files.apply(command, self.state.common.time_ms).map(|()| (None, EventKind::Noted))
             }
+            DirectoryCommand::Push(command) => self.execute_push_command(proposal, command),
             DirectoryCommand::CloseAbsentUser { user } => self.close_absent_user(*user),
             DirectoryCommand::UnbanFromServer { mask } => {
                 self.unban_from_server(self.requesting_user(proposal)?, mask)
@@ -221,7 +226,7 @@ impl Directory {
 
     /// Returns the user and session that made `proposal`. Fails if the session has since been resumed on
     /// another connection, or is no longer on the proposing node.
-    fn validated_origin(&self, proposal: &Proposal) -> Result<Origin, Refusal> {
+    pub(super) fn validated_origin(&self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         let session = self.session(origin.session).ok_or(Refusal::StaleSession)?;
         if session.user != origin.user {

@@ -44,7 +44,7 @@ impl Directory {
         } else if self.accounts.certificates.account_of(&certificate) == Some(&folded(&account)) {
             self.accounts.certificates.remove(certificate);
             // Revoke the device tokens, which may have been obtained with this certificate.
-            self.accounts.devices.remove_account(&folded(&account));
+            self.accounts.sign_out_devices(&folded(&account));
             self.sign_out_other_sessions(&account, Some(session))?;
         } else {
             return Err(Refusal::NoChange);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::{SignedIn, TokenHash},
-    directory::{Directory, apply::Effect},
+    directory::{Accounts, Directory, apply::Effect},
     event::EventKind,
     ids::{AccountNumber, SessionId, UserId},
     names::folded,
@@ -36,17 +36,20 @@ impl Devices {
         Some(self.0.get(account)?.iter().find(|device| device.token == *token)?.signed_in_at_ms)
     }
 
-    /// Removes and returns all devices of `account`.
-    pub(super) fn remove_account(&mut self, account: &str) -> DevicesOfAccount {
-        self.0.remove(account).unwrap_or_default()
-    }
-
     pub(super) fn restore(&mut self, account: &str, devices: DevicesOfAccount) {
         self.0.insert(account.into(), devices);
     }
 
     pub(super) fn share_names(&mut self, share_name: impl Fn(&mut Arc<str>)) {
         self.0.update_entries(|account, _| share_name(account));
+    }
+}
+
+impl Accounts {
+    /// Removes and returns all device tokens of `account`, and ends its push subscriptions.
+    pub(super) fn sign_out_devices(&mut self, account: &str) -> DevicesOfAccount {
+        self.push.remove_account(account);
+        self.devices.0.remove(account).unwrap_or_default()
     }
 }
 
@@ -87,12 +90,13 @@ impl Directory {
         let devices = self.accounts.devices.0.get_mut(folded(account).as_str()).ok_or(Refusal::NoChange)?;
         let at = devices.iter().position(|device| device.token == *token).ok_or(Refusal::NoChange)?;
         Arc::make_mut(devices).remove(at);
+        self.accounts.push.remove_device(&folded(account), token);
         Ok((Some(by), EventKind::DevicesChanged))
     }
 
     pub(super) fn sign_out_everywhere(&mut self, by: UserId) -> Result<Effect, Refusal> {
         let account = self.accounts.account_name_of(by).ok_or(Refusal::NotSignedIn)?.to_owned();
-        self.accounts.devices.remove_account(&account);
+        self.accounts.sign_out_devices(&account);
         Ok((Some(by), EventKind::SignedOut { sessions: self.close_sessions_of(&account, None)? }))
     }
 

@@ -239,7 +239,7 @@ impl Directory {
         let certificates = self.accounts.certificates.remove_account(key);
         let sign_in_methods = SignInMethods {
             credentials: Credentials { password: account.password.clone(), certificates },
-            devices: self.accounts.devices.remove_account(key),
+            devices: self.accounts.sign_out_devices(key),
             identities: self.accounts.identities.remove_account(key),
             attested: self.accounts.attestations.remove_account(key),
         };

@@ -10,6 +10,7 @@
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
 //! - Uploaded files: `files.rs`.
+//! - Push notifications: `push.rs`.
 
 mod absent_users;
 mod account_links;
@@ -29,6 +30,7 @@ mod mailboxes;
 mod managed_accounts;
 mod nodes;
 mod preferences;
+mod push;
 mod read_markers;
 mod server_bans;
 mod server_operators;
@@ -54,6 +56,7 @@ pub use self::{
     hidden_hosts::HiddenHosts,
     mailboxes::is_mailbox_prefix,
     managed_accounts::PendingAccountDeletion,
+    push::{MAX_PUSH_SUBSCRIPTIONS, PushSubscription},
     server_bans::{ServerBan, ServerBans},
     snapshot::Snapshot,
     tolerance::Tolerance,

@@ -7,7 +7,7 @@ use crate::{
     command::Preference,
     directory::{Directory, apply::Effect},
     event::EventKind,
-    ids::{PersonId, UserId},
+    ids::{AccountNumber, PersonId, UserId},
     outcome::Refusal,
     shared_map::SharedMap,
 };
@@ -32,6 +32,15 @@ impl Directory {
         }
         let found = self.preferences.get(&self.person_of(user));
         found.or_else(|| self.preferences.get(&PersonId::Guest(user))).map(|found| &**found)
+    }
+
+    /// Like [`Self::preferences`], for an account that may be offline.
+    pub fn preferences_of_account(&self, account: AccountNumber) -> Option<&Arc<BTreeSet<Preference>>> {
+        let as_guest = || {
+            self.users_by_account_number(account)
+                .find_map(|user| self.preferences.get(&PersonId::Guest(user)))
+        };
+        self.preferences.get(&PersonId::Account(account)).or_else(as_guest)
     }
 
     pub fn has_preference(&self, user: UserId, preference: &Preference) -> bool {

@@ -122,6 +122,12 @@ impl Directory {
         self.accounts.read_markers.0.get(&self.reader(user))?.get(&folded(target))
     }
 
+    /// Like [`Self::read_marker`], for an account that may be offline.
+    pub fn read_marker_of_account(&self, account: &str, target: &str) -> Option<u64> {
+        let owner = MarkerOwner::Account(self.accounts.shared_name(&folded(account)));
+        self.accounts.read_markers.0.get(&owner)?.get(&folded(target))
+    }
+
     pub(super) fn mark_read(&mut self, user: UserId, target: &str, at_ms: u64) -> Result<Effect, Refusal> {
         let lead_ms = if self.level() >= AccountNumber::SINCE { MAX_TIMESTAMP_LEAD_MS } else { 0 };
         let at_ms = at_ms.min(self.time_ms().saturating_add(lead_ms));

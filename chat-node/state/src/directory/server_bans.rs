@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::OpenSession,
-    directory::{Directory, apply::Effect},
+    directory::{Directory, PushSubscription, apply::Effect},
     event::EventKind,
     ids::UserId,
     names::{folded, truncate},
@@ -74,6 +74,13 @@ impl Directory {
         let prefixes =
             [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!{user}@{host}"));
         self.find_matching_ban(&prefixes, account)
+    }
+
+    /// Returns whether a server ban matches `account`, or the client that registered its push subscription.
+    pub fn is_subscriber_banned(&self, account: &str, subscription: &PushSubscription) -> bool {
+        let (nick_and_user, shown_host) = subscription.prefix.rsplit_once('@').unwrap_or_default();
+        let hosts = [shown_host, subscription.address.as_deref().unwrap_or(shown_host)];
+        self.find_matching_ban(&hosts.map(|host| format!("{nick_and_user}@{host}")), Some(account)).is_some()
     }
 
     fn find_matching_ban(&self, prefixes: &[String; 2], account: Option<&str>) -> Option<&ServerBan> {

@@ -276,6 +276,7 @@ impl Directory {
 
     pub(super) fn remove_session(&mut self, id: SessionId) -> Option<Session> {
         let session = self.state.sessions.remove(&id)?;
+        self.accounts.push.remove_session(id);
         for token in session.tokens() {
             self.tokens.remove(&token.hash);
         }

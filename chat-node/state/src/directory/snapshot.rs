@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     clock::UnconfirmedJump,
-    command::{Attestation, DirectoryCommand, FileCommand, Preference},
+    command::{Attestation, DirectoryCommand, FileCommand, Preference, PushCommand},
     deletions,
     directory::{
         Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
@@ -95,6 +95,9 @@ impl Snapshot {
         if self.state.common.level >= FileCommand::SINCE {
             encode_extension(&mut bytes, &self.files);
         }
+        if self.state.common.level >= PushCommand::SINCE {
+            encode_extension(&mut bytes, &self.accounts.push);
+        }
         bytes
     }
 }
@@ -139,6 +142,7 @@ impl Directory {
         (accounts.numbers, away) = decode_extension(state.common.level >= AccountNumber::SINCE, &mut added)?;
         let preferences = decode_extension(state.common.level >= Preference::SINCE, &mut added)?;
         let files: FileList = decode_extension(state.common.level >= FileCommand::SINCE, &mut added)?;
+        accounts.push = decode_extension(state.common.level >= PushCommand::SINCE, &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));

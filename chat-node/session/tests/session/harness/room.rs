@@ -93,6 +93,7 @@ impl Room {
             offline_messages: true,
             keep_channels: false,
             file_host: None,
+            push: None,
             reconnect_to: "*".into(),
             password_iterations: 1,
             identity_provider: None,

@@ -57,7 +57,7 @@ impl<'a> LatestMessage<'a> {
 }
 
 impl ChannelShard {
-    pub(crate) fn conversation_part(&self, key: ConversationKey) -> ConversationPart<'_> {
+    pub fn conversation_part(&self, key: ConversationKey) -> ConversationPart<'_> {
         ConversationPart { shard: self, key: key.in_lane(Lane::Main), since: Position(0) }
     }
 }

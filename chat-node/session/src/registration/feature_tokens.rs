@@ -1,0 +1,68 @@
+//! The ISUPPORT tokens of features that can be turned on and off while clients are connected: files and Web Push.
+
+use chat_protocol::isupport::Isupport;
+use chat_state::command::FileCommand;
+
+use crate::{request::Request, worker::Worker};
+
+/// The name and value of each token. The value is `None` while the token's feature is off.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct FeatureTokens([(&'static str, Option<String>); 3]);
+
+impl FeatureTokens {
+    pub(crate) fn add_to(&self, mut tokens: Isupport) -> Isupport {
+        for (name, value) in &self.0 {
+            if let Some(value) = value {
+                tokens = tokens.token(name, value);
+            }
+        }
+        tokens
+    }
+
+    /// Returns the tokens that tell a client about the changes since `previous`.
+    fn changes_since(&self, previous: &Self) -> Isupport {
+        let mut tokens = Isupport::new();
+        for ((name, value), (_, previous_value)) in self.0.iter().zip(&previous.0) {
+            if value.is_none() && previous_value.is_some() {
+                tokens = tokens.flag(&format!("-{name}"));
+            }
+        }
+        self.add_to(tokens)
+    }
+}
+
+impl Worker {
+    pub(crate) fn feature_tokens(&self) -> FeatureTokens {
+        let file_host =
+            self.config.file_host.as_ref().filter(|_| self.directory().level() >= FileCommand::SINCE);
+        let vapid_key = self.push_config().and(self.directory().vapid_key());
+        FeatureTokens([
+            ("soju.im/FILEHOST", file_host.map(|host| host.upload_url.clone())),
+            ("chatroom.dev/MAXFILESIZE", file_host.map(|host| host.max_file_bytes.to_string())),
+            ("VAPID", vapid_key.map(|key| key.public_key.clone())),
+        ])
+    }
+
+    /// Sends the current tokens to all clients if they differ from `previous`.
+    pub(crate) fn broadcast_feature_tokens(&mut self, previous: &FeatureTokens) {
+        if self.feature_tokens() == *previous {
+            return;
+        }
+        let registered =
+            self.connections.iter_strided(0, 1).filter(|(_, connection)| connection.identity().is_some());
+        for id in registered.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.for_connection(id).send_feature_tokens(previous);
+        }
+    }
+}
+
+impl<Who> Request<'_, Who> {
+    /// Sends the tokens of the features that are on, and removes those that only `previous` has.
+    pub(crate) fn send_feature_tokens(&mut self, previous: &FeatureTokens) {
+        let tokens = self.worker.feature_tokens().changes_since(previous);
+        if !tokens.tokens().is_empty() {
+            let client = self.client_name();
+            self.reply(|server, out| tokens.write(out, server, &client));
+        }
+    }
+}

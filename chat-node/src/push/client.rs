@@ -1,0 +1,166 @@
+//! Posts one push to a push service, over HTTPS and only to allowed addresses.
+
+use std::{
+    collections::HashMap,
+    error::Error,
+    iter,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use chat_state::command::{PushTarget, VapidKey};
+use chat_trust::Trust;
+use contract::push::Push;
+use reqwest::{
+    StatusCode, Url,
+    dns::{Addrs, Name, Resolve, Resolving},
+    header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER},
+    redirect,
+};
+use ring::error::Unspecified;
+
+use super::{encryption, vapid};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a push service retains a push for a device that is offline.
+const TTL_SECONDS: u32 = 3 * 86_400;
+/// How long a VAPID token is reused. Apple asks senders not to renew it more than once an hour.
+const TOKEN_REUSE_MS: u64 = 2 * 3_600_000;
+const MAX_CACHED_TOKENS: usize = 256;
+
+/// The reason why a push was not accepted.
+pub(super) enum SendError {
+    /// The subscription no longer exists.
+    Gone,
+    Blocked(String),
+    /// A retry would fail too.
+    Rejected(String),
+    Temporary {
+        cause: String,
+        retry_after: Option<Duration>,
+    },
+}
+
+/// The inputs of a [`PushClient`], which is replaced when they change.
+#[derive(PartialEq, Eq)]
+pub(super) struct ClientSettings {
+    pub(super) config: Push,
+    pub(super) key: Arc<VapidKey>,
+    /// The contents of `push.caFile`, or the reason why it is unreadable.
+    pub(super) extra_cas: Result<Vec<u8>, String>,
+}
+
+pub(super) struct PushClient {
+    pub(super) settings: ClientSettings,
+    http: reqwest::Client,
+    /// The `Authorization` header for each origin, with the time at which it was signed.
+    tokens: Mutex<HashMap<String, (u64, String)>>,
+}
+
+impl PushClient {
+    pub(super) fn new(settings: ClientSettings) -> Self {
+        let extra_cas = chat_trust::parse_pem_certificates(settings.extra_cas.as_deref().unwrap_or_default());
+        if settings.config.ca_file.is_some() && extra_cas.is_empty() {
+            let error =
+                settings.extra_cas.as_ref().err().map_or("it contains no PEM certificate", String::as_str);
+            tracing::warn!(error, "cannot use push.caFile");
+        }
+        let http = reqwest::Client::builder()
+            .tls_backend_preconfigured(
+                Trust::SystemBundledAnd(&extra_cas).client_config().with_no_client_auth(),
+            )
+            .user_agent(concat!("chat-node/", env!("CARGO_PKG_VERSION")))
+            .https_only(true)
+            .redirect(redirect::Policy::none())
+            // A proxy would resolve names itself, and so bypass the check of the addresses.
+            .no_proxy()
+            .dns_resolver(FilteringResolver(Arc::new(settings.config.clone())))
+            .timeout(REQUEST_TIMEOUT)
+            .build()
+            .expect("the TLS configuration is that of the enabled backend");
+        Self { settings, http, tokens: Mutex::default() }
+    }
+
+    pub(super) async fn send(
+        &self,
+        target: &PushTarget,
+        payload: &[u8],
+        now_ms: u64,
+    ) -> Result<(), SendError> {
+        // The allowed hosts may have changed since the endpoint was registered.
+        self.settings.config.service_of(&target.endpoint).map_err(SendError::Blocked)?;
+        let url = Url::parse(&target.endpoint).map_err(|error| SendError::Rejected(error.to_string()))?;
+        let invalid_key = |_| SendError::Rejected("a stored key is invalid".to_owned());
+        let authorization =
+            self.authorization(url.origin().ascii_serialization(), now_ms).map_err(invalid_key)?;
+        let request = (self.http.post(url))
+            .header(AUTHORIZATION, authorization)
+            .header(CONTENT_ENCODING, "aes128gcm")
+            .header(CONTENT_TYPE, "application/octet-stream")
+            .header("ttl", TTL_SECONDS)
+            .header("urgency", "high")
+            .body(encryption::encrypt(payload, target).map_err(invalid_key)?);
+        let response =
+            request.send().await.map_err(|error| classify_transport_error(&error.without_url()))?;
+
+        let status = response.status();
+        let cause = format!("it responded with {status}");
+        let is_temporary = status.is_server_error()
+            || [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT].contains(&status);
+        match status {
+            _ if status.is_success() => Ok(()),
+            StatusCode::NOT_FOUND | StatusCode::GONE => Err(SendError::Gone),
+            _ if is_temporary => {
+                let seconds =
+                    response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+                Err(SendError::Temporary { cause, retry_after: seconds.map(Duration::from_secs) })
+            }
+            _ => Err(SendError::Rejected(cause)),
+        }
+    }
+
+    fn authorization(&self, origin: String, now_ms: u64) -> Result<String, Unspecified> {
+        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        tokens.retain(|_, (signed_at_ms, _)| signed_at_ms.abs_diff(now_ms) < TOKEN_REUSE_MS);
+        if let Some((_, header)) = tokens.get(&origin) {
+            return Ok(header.clone());
+        }
+        let contact_url = self.settings.config.contact_url().ok_or(Unspecified)?;
+        let header = vapid::authorization(&self.settings.key, &origin, &contact_url, now_ms)?;
+        if tokens.len() < MAX_CACHED_TOKENS {
+            tokens.insert(origin, (now_ms, header.clone()));
+        }
+        Ok(header)
+    }
+}
+
+fn classify_transport_error(error: &(dyn Error + 'static)) -> SendError {
+    let cause = iter::successors(Some(error), |error| (*error).source()).last().unwrap_or(error);
+    if cause.is::<NoAllowedAddress>() {
+        SendError::Blocked(cause.to_string())
+    } else {
+        SendError::Temporary { cause: cause.to_string(), retry_after: None }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("its name resolves only to private addresses. If that is intended, add them to push.allowedNetworks")]
+struct NoAllowedAddress;
+
+/// A resolver that drops the addresses that are not allowed. The HTTP client connects to exactly the addresses that
+/// were checked, which defeats DNS rebinding.
+struct FilteringResolver(Arc<Push>);
+
+impl Resolve for FilteringResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let config = Arc::clone(&self.0);
+        Box::pin(async move {
+            let resolved = tokio::net::lookup_host((name.as_str(), 0)).await?;
+            let allowed: Vec<_> = resolved.filter(|address| config.allows_address(address.ip())).collect();
+            if allowed.is_empty() {
+                return Err(NoAllowedAddress.into());
+            }
+            Ok(Box::new(allowed.into_iter()) as Addrs)
+        })
+    }
+}

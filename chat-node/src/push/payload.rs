@@ -1,0 +1,71 @@
+//! Writes the content of a push: one IRC line without its line ending.
+
+use std::sync::Arc;
+
+use chat_protocol::{LineWriter, MsgId, UnixMillis};
+use chat_session::PushMessage;
+use chat_state::command::MessageKind;
+
+use super::rule::REPLACES_TAG;
+
+/// Returns the line for a message. If the message is an edit, `original` is the msgid of its first version.
+///
+/// The text is joined and shortened to fit one line, and the author's other tags are dropped. The result is therefore
+/// far below the 3,993 bytes that a push can carry.
+pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]> {
+    let content = &message.content;
+    let verb = if content.kind == MessageKind::Notice { "NOTICE" } else { "PRIVMSG" };
+    let mut line = Vec::new();
+    LineWriter::begin(&mut line)
+        .tag("time", &UnixMillis(message.time_ms).to_string())
+        .tag("msgid", &message.msgid.to_string())
+        .tag_if_some("account", content.author().map(|account| &*account.name))
+        .tag_if_some(REPLACES_TAG, original.map(|msgid| msgid.to_string()).as_deref())
+        .command(&content.prefix, verb)
+        .param(message.channel_name.as_deref().unwrap_or(&content.to_nick))
+        .trailing(&content.text.replace('\r', ""));
+    line.strip_suffix(b"\r\n").unwrap_or(&line).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use chat_protocol::{multiline, wire_sizes};
+    use chat_state::command::Message;
+
+    use super::*;
+    use crate::push::testing::{channel_message, direct_message, privmsg};
+
+    /// The largest plaintext that every push service accepts (RFC 8291, section 4).
+    const MAX_PAYLOAD_BYTES: usize = 3_993;
+
+    fn encode_to_string(message: &PushMessage, original: Option<MsgId>) -> String {
+        String::from_utf8(encode(message, original).to_vec()).expect("a payload is valid UTF-8")
+    }
+
+    #[test]
+    fn a_multiline_message_becomes_one_line() {
+        assert_eq!(
+            encode_to_string(&channel_message(7, privmsg("first\nsec\rond")), None),
+            "@time=1970-01-01T00:00:00.007Z;msgid=1.0-7;account=bob :bob!u@h PRIVMSG #team :first second"
+        );
+    }
+
+    #[test]
+    fn an_edit_refers_only_to_its_first_version() {
+        let edit = Message { tags: "+chatroom.dev/replaces=1.0-3,1.0-5".to_owned(), ..privmsg("hi") };
+        let line = encode_to_string(&direct_message(7, edit), "1.0-3".parse().ok());
+        assert!(line.ends_with(";+chatroom.dev/replaces=1.0-3 :bob!u@h PRIVMSG ann :hi"), "{line}");
+    }
+
+    #[test]
+    fn the_longest_message_fits_and_is_cut_between_characters() {
+        // The padding moves the cut through each byte of a four-byte character.
+        for padding in 1..=4 {
+            let text = "a".repeat(padding) + &"🎉".repeat(multiline::MAX_BYTES / 4 - 1);
+            let tags = format!("+a={}", "b".repeat(wire_sizes::MAX_CLIENT_TAG_DATA_BYTES - 3));
+            let line = encode_to_string(&channel_message(7, Message { tags, ..privmsg(&text) }), None);
+            assert!(line.len() <= MAX_PAYLOAD_BYTES, "{} bytes", line.len());
+            assert!(line.contains(&text[..padding + 400]), "{line}");
+        }
+    }
+}

@@ -1,5 +1,7 @@
 //! Provisions volumes on one Kubernetes node, as one directory per PersistentVolumeClaim.
 //!
+//! The directory of a `ReadWriteMany` claim is visible on all nodes, like a network file system.
+//!
 //! The common local-path provisioners are not used because they start a pod for each volume, which takes
 //! seconds.
 
@@ -20,9 +22,10 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use crate::layout::state_dir;
 use crate::watch::spawn_reflector;
 
-/// Parent directory of all provisioned volumes, as seen from inside a Kubernetes node.
+/// Parent directory of the node-local volumes, as seen from inside a Kubernetes node.
 pub(crate) const VOLUMES_DIR: &str = "/var/lib/volumes";
 /// Name by which StorageClasses refer to this provisioner.
 const PROVISIONER: &str = "devcluster/directory";
@@ -86,8 +89,14 @@ fn desired_volume(
         return None;
     }
     let name = format!("pvc-{}", claim.uid()?);
+    let access_modes = spec.access_modes.as_deref();
+    let usable_nodes = if is_shared(access_modes) {
+        json!({"key": "kubernetes.io/hostname", "operator": "Exists"})
+    } else {
+        json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]})
+    };
     let volume = json!({
-        "metadata": {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER}},
+        "metadata": {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER, SELECTED_NODE_ANNOTATION: node}},
         "spec": {
             "capacity": {"storage": spec.resources.as_ref()?.requests.as_ref()?.get("storage")?},
             "accessModes": spec.access_modes,
@@ -98,10 +107,8 @@ fn desired_volume(
                 "apiVersion": "v1", "kind": "PersistentVolumeClaim",
                 "namespace": claim.namespace(), "name": claim.name_any(), "uid": claim.uid(),
             },
-            "local": {"path": Path::new(VOLUMES_DIR).join(&name)},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
-                {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]},
-            ]}]}},
+            "local": {"path": parent_dir(access_modes).join(&name)},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [usable_nodes]}]}},
         },
     });
     Some(serde_json::from_value(volume).expect("the fields are those of a PersistentVolume"))
@@ -117,10 +124,18 @@ fn should_delete(volume: &PersistentVolume, node: &str) -> bool {
     ours && phase == Some("Released") && policy == Some("Delete") && node_of(volume) == Some(node)
 }
 
+/// Returns the node that provisioned a volume.
 fn node_of(volume: &PersistentVolume) -> Option<&str> {
-    let terms = &volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms;
-    let expression = terms.first()?.match_expressions.as_ref()?.first()?;
-    expression.values.as_ref()?.first().map(String::as_str)
+    volume.annotations().get(SELECTED_NODE_ANNOTATION).map(String::as_str)
+}
+
+fn is_shared(access_modes: Option<&[String]>) -> bool {
+    access_modes.unwrap_or_default().iter().any(|mode| mode == "ReadWriteMany")
+}
+
+/// Returns the parent directory of the volumes with these access modes. Every node mounts the state directory.
+fn parent_dir(access_modes: Option<&[String]>) -> PathBuf {
+    if is_shared(access_modes) { state_dir().join("shared-volumes") } else { VOLUMES_DIR.into() }
 }
 
 async fn create_volume(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<()> {
@@ -158,7 +173,7 @@ fn volume_dir(volume: &PersistentVolume) -> Result<PathBuf> {
     let name = volume.name_any();
     let local =
         volume.spec.as_ref().and_then(|spec| spec.local.as_ref()).context("it is not a local volume")?;
-    let own = Path::new(VOLUMES_DIR).join(&name);
+    let own = parent_dir(volume.spec.as_ref().and_then(|spec| spec.access_modes.as_deref())).join(&name);
     anyhow::ensure!(Path::new(&local.path) == own, "its directory is {}, not {}", local.path, own.display());
     Ok(own)
 }

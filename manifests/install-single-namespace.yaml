@@ -1128,6 +1128,176 @@ spec:
                     maxLength: 8192
                     type: string
                 type: object
+              files:
+                description: |-
+                  File uploads, stored in S3 or on a shared volume. Backups do not contain the files. The FilesAvailable
+                  condition reports the state of the storage. Requires feature level 6.
+                properties:
+                  adoptInherited:
+                    description: |-
+                      Allows a restored or recreated room to delete the files that it inherited, once they are unused. The
+                      FileCleanupBlocked condition shows the value. Set it only if the original room and its other copies are
+                      gone, because they would lose those files too.
+                    maxLength: 200
+                    minLength: 1
+                    type: string
+                  maxAccountSize:
+                    default: 1Gi
+                    description: Maximum total size of one account's files.
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
+                    type: string
+                  maxFileSize:
+                    default: 25Mi
+                    description: Maximum size of one file, from 1Mi to 1Gi.
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
+                    type: string
+                  maxTotalSize:
+                    default: 10Gi
+                    description: Maximum total size of the room's files.
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
+                    type: string
+                  publicUrl:
+                    description: >-
+                      URL at which users reach the web client, such as `https://chat.example.org`.
+                      Links to files start with it.
+                    maxLength: 128
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        must be the web client's URL, such as https://chat.example.org, without
+                        credentials or a query
+                      rule: self.matches('^https?://[^/@?# ]+(/[^@?# ]*)?$')
+                  s3:
+                    description: >-
+                      A bucket in S3 or in S3-compatible object storage. Exactly one of `s3` and
+                      `volume` must be set.
+                    properties:
+                      bucket:
+                        description: Name of the bucket, which must exist.
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "must be only the bucket name: put a path in prefix, and the server's URL in endpoint"
+                          rule: self.matches('^[-._a-zA-Z0-9]+$')
+                      caFrom:
+                        description: |-
+                          Source of CA certificates that are trusted in addition to the public CAs. For a self-signed server,
+                          use the server's certificate.
+                        properties:
+                          configMapKeyRef:
+                            description: Selects a key of a ConfigMap in the room's namespace.
+                            properties:
+                              key:
+                                description: Key to select.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                    '-', '_' and '.'
+                                  rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                              name:
+                                description: Name of the Secret or ConfigMap.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - key
+                            - name
+                            type: object
+                          secretKeyRef:
+                            description: Selects a key of a Secret in the room's namespace.
+                            properties:
+                              key:
+                                description: Key to select.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                    '-', '_' and '.'
+                                  rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                              name:
+                                description: Name of the Secret or ConfigMap.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - key
+                            - name
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of secretKeyRef and configMapKeyRef
+                          rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
+                      endpoint:
+                        description: Endpoint URL, for object storage other than AWS.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a URL of the form https://HOST or http://HOST:PORT, without credentials
+                          rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
+                      prefix:
+                        default: files
+                        description: |-
+                          Key prefix within the bucket. The room's name is not added, so a restored room with the same prefix
+                          finds its files. Several rooms can share a prefix.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must contain only letters, digits, '/', '-', '_', '=' and '.'
+                          rule: self.matches('^[-._=/a-zA-Z0-9]*$')
+                      region:
+                        description: >-
+                          Region of the bucket. Defaults to us-east-1, which most S3-compatible servers
+                          accept.
+                        maxLength: 100
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: |-
+                          Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It must not be the Secret
+                          of the backups. The chat nodes start without it, and reload it when it changes.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          Name of a ServiceAccount whose IAM role can access the bucket (IRSA or EKS Pod Identity). The chat
+                          nodes run with it, so it must exist, and must not be the ServiceAccount of the backups.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        set exactly one of secretName (a Secret with AWS_ACCESS_KEY_ID and
+                        AWS_SECRET_ACCESS_KEY) and serviceAccountName (a ServiceAccount with an IAM role)
+                      rule: has(self.secretName) != has(self.serviceAccountName)
+                  volume:
+                    description: An existing PersistentVolumeClaim that all chat nodes share.
+                    properties:
+                      claimName:
+                        description: |-
+                          Name of a PersistentVolumeClaim in the room's namespace, which must not be the claim of the backups.
+                          It needs the access mode ReadWriteMany, unless all chat nodes run on one Kubernetes node.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - claimName
+                    type: object
+                required:
+                - publicUrl
+                type: object
+                x-kubernetes-validations:
+                - message: set exactly one of s3 and volume
+                  rule: has(self.s3) != has(self.volume)
               hibernated:
                 description: |-
                   If true, all pods are stopped and the room serves no clients. Its volumes, Service and `replicas` are
@@ -2777,13 +2947,14 @@ spec:
                   Conditions of the room.
                   
                   Ready and RolledOut are always present. StoreReachable is present in stateless rooms,
+                  FilesAvailable with `spec.files`,
                   BackedUp with `spec.backup`, Archived with `spec.backup.archive`, and Restored with `spec.restore`.
                   Hibernated is present with `spec.hibernated`, and replaces Ready once it is true.
                   
                   These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
                   MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
-                  CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted
-                  and DataLost.
+                  CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
+                  FileCleanupBlocked and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2855,7 +3026,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r43d06e91:
+                  r283136bb:
                     default: true
                     description: Always true.
                     type: boolean

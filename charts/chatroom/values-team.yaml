@@ -1,13 +1,17 @@
-# The recommended room for a team: three nodes, accounts, channels that last, a year of history, nightly
-# backups, and a webhook for alerts. Run it on a different cluster than the one whose alerts it receives.
+# The recommended room for a team: three nodes, accounts, channels that last, a year of history, file uploads,
+# nightly backups, and a webhook for alerts. Run it on a different cluster than the one whose alerts it receives.
 #
-# Set your own bucket and region at the end of this file, and put the bucket's credentials into the variables
-# AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Then create the Secrets and the room:
+# Set your own buckets and region at the end of this file. Put the credentials for backups into the variables
+# AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and separate credentials for files into FILES_ACCESS_KEY_ID and
+# FILES_SECRET_ACCESS_KEY. Then create the Secrets and the room:
 #
 #   ANN_PASSWORD=$(openssl rand -hex 12)
 #   HOOK_TOKEN=$(openssl rand -hex 24)
 #   kubectl create secret generic team-accounts --from-literal "ann=$ANN_PASSWORD"
 #   kubectl create secret generic team-hooks --from-literal "alertmanager=$HOOK_TOKEN"
+#   kubectl create secret generic team-files \
+#     --from-literal "AWS_ACCESS_KEY_ID=$FILES_ACCESS_KEY_ID" \
+#     --from-literal "AWS_SECRET_ACCESS_KEY=$FILES_SECRET_ACCESS_KEY"
 #   kubectl create secret generic team-backups \
 #     --from-literal "AWS_ACCESS_KEY_ID=$AWS_ACCESS_KEY_ID" \
 #     --from-literal "AWS_SECRET_ACCESS_KEY=$AWS_SECRET_ACCESS_KEY"
@@ -46,6 +50,10 @@ chat:
     maxAge: 365d
     maxMessages: 1000000          # per channel: 2,700 messages a day for a year
     maxBytes: 4Gi                 # 1Gi for each of the 4 shards: a million messages of 1 KB
+files:                            # backups do not contain the files: see docs/files.md
+  # Links to files start with this URL. Set it to the room's public address when you expose the room.
+  publicUrl: http://localhost:8080
+  s3: {bucket: chat-files, region: eu-central-1, secretName: team-files}
 backup:
   schedule: "0 3 * * *"
   keep: 14

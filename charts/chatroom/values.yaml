@@ -79,6 +79,15 @@ chat:
   #   offlineMessages: true        # store direct messages to accounts that are offline
   # hideAddresses: true            # hide users' IP addresses from each other
 
+# File uploads. Set one storage, s3 or volume, with a different Secret or claim than the backups have.
+files: null
+  # publicUrl: https://chat.example.org   # default: https:// and the first host of ingress or httpRoute
+  # s3: {bucket: chat-files, region: eu-central-1, secretName: chat-files}
+  # volume: {claimName: chat-files}       # an existing ReadWriteMany claim
+  # maxFileSize: 25Mi
+  # maxAccountSize: 1Gi
+  # maxTotalSize: 10Gi
+
 listeners: {}
   # irc: {enabled: true, port: 6667}
   # web: {enabled: true, port: 8080}

@@ -23,7 +23,7 @@ use crate::{
     metrics::Metrics,
     names::room_key,
     nodes::NodeView,
-    observe::{Caches, Observed, OtherOperator, StoredRoom, find_other_operator, observe},
+    observe::{Caches, FileClaim, Observed, OtherOperator, StoredRoom, find_other_operator, observe},
     outdated_crds,
     plan::{StatefulView, config_reload, plan, storage, upgrade},
     report::{
@@ -52,6 +52,9 @@ const REJECTED_OBJECT_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while a new PVC waits for the scheduler. The scheduler may never update the PVC, so a watch
 /// event is not guaranteed.
 const NEW_PVC_REQUEUE_DELAY: Duration = Duration::from_secs(15);
+/// Requeue delay while the PVC for files is missing or being deleted. Polling is needed because that PVC is not
+/// watched.
+const FILE_CLAIM_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while a backup or restore Job is running, or the log archiver is not healthy. Polling is needed
 /// because their pods are not watched.
 const UNWATCHED_POD_REQUEUE_DELAY: Duration = Duration::from_secs(5);
@@ -215,6 +218,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         .then_some(REJECTED_OBJECT_REQUEUE_DELAY);
     let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
     let new_claims = observed.all_claims().any(is_new).then_some(NEW_PVC_REQUEUE_DELAY);
+    let file_claim = matches!(observed.file_claim, Some(FileClaim::Missing | FileClaim::Terminating))
+        .then_some(FILE_CLAIM_REQUEUE_DELAY);
     let has_unwatched_pods = observed.backups.is_running() || observed.backups.should_poll_archiver;
     let jobs = has_unwatched_pods.then_some(UNWATCHED_POD_REQUEUE_DELAY);
     let rejected_request = was_request_rejected.then_some(REJECTED_REQUEST_REQUEUE_DELAY);
@@ -228,6 +233,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         kubernetes_nodes,
         rejected_objects,
         new_claims,
+        file_claim,
         jobs,
         upgrade_wait,
         rejected_request,

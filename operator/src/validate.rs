@@ -1,13 +1,14 @@
 //! Second stage of a reconcile: converts the spec and the observed state into a typed [`Room`], or into
 //! errors that the user must fix. Performs no I/O.
 //!
-//! `listeners.rs`, `chat.rs`, `hooks.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs` each validate a
-//! part of the spec. `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes of a
-//! different version, and `restarts.rs` decides whether a change restarts the nodes.
+//! `listeners.rs`, `chat.rs`, `hooks.rs`, `files.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs` each
+//! validate a part of the spec. `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes
+//! of a different version, and `restarts.rs` decides whether a change restarts the nodes.
 
 mod autoscaling;
 mod backup;
 mod chat;
+mod files;
 mod hooks;
 mod listeners;
 mod node_config;
@@ -27,6 +28,7 @@ use k8s_openapi::{
 use kube::{Resource, ResourceExt};
 
 pub use backup::Backup;
+pub use files::FileStorage;
 use node_config::{log_config, node_config};
 use pod_template::parse_pod_template;
 
@@ -115,6 +117,7 @@ pub struct Room {
     pub accounts_secret: Option<String>,
     /// Name of the Secret with the hooks' tokens, which may not exist. Only the nodes read it.
     pub hooks_secret: String,
+    pub file_storage: Option<FileStorage>,
     pub identity_provider: Option<api::IdentityProvider>,
     pub service: api::Service,
     pub network_policy: api::NetworkPolicy,
@@ -372,6 +375,7 @@ pub fn validate(
         node,
         pod_template: template,
         chat,
+        files,
         listeners,
         service,
         network_policy,
@@ -389,6 +393,7 @@ pub fn validate(
     let log = log_config(mode, stateful.as_ref(), &name, &namespace, identity);
     let mut config = node_config(&chat_room.spec, &name, &namespace, log, defaults, &mut errors);
     config.chat.delete_now = chat::deletions_for_config(chat_room, observed);
+    config.files = files::files_config(chat_room, observed, defaults, &mut errors);
     if let Some(autoscaling) = autoscaling {
         autoscaling::check(autoscaling, &mut errors);
     }
@@ -424,6 +429,7 @@ pub fn validate(
         },
         identity: identity.to_owned(),
         hooks_secret: chat.hooks_secret(&name),
+        file_storage: FileStorage::from_spec(files.as_ref(), observed),
         name,
         namespace,
         generation,

@@ -166,6 +166,36 @@ groups:
             New passwords of these accounts have no effect. The condition AccountsInvalid names the entries: `kubectl
             --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
 
+      - alert: ChatRoomFilesUnavailable
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="FilesAvailable", status="False"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Room {{ $labels.chatroom }} cannot use its file storage
+          description: >-
+            Uploads and downloads may fail. The condition FilesAvailable has the details: `kubectl
+            --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
+
+      - alert: ChatRoomFileSpaceLow
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{reason="FileSpaceLow"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Room {{ $labels.chatroom }} is running out of space for files
+          description: >-
+            Uploads that do not fit are rejected. The condition FilesAvailable has the details: `kubectl
+            --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
+
+      - alert: ChatRoomFileCleanupFailing
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{reason="FileCleanupFailed"})
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: Room {{ $labels.chatroom }} cannot delete unused files
+          description: >-
+            The files of deleted messages remain stored. The condition FileCleanupBlocked has the details: `kubectl
+            --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
+
       - alert: ChatRoomHooksInvalid
         expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="HooksInvalid"})
         for: 15m

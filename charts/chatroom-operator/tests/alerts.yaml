@@ -263,6 +263,29 @@ tests:
           - {labels: '{alertname="ChatRoomHooksInvalid"}', value: 1}
           - {labels: '{alertname="ChatRoomHookFailing", hook="ci"}', value: 1}
 
+  - name: problems with files, unlike a short outage, hibernation or inherited files
+    interval: 1m
+    input_series:
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="away", type="FilesAvailable", status="False", reason="FileStorageFailed"}
+        values: 1x370
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="brief", type="FilesAvailable", status="False", reason="FileStorageFailed"}
+        values: _x360 1x10
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="asleep", type="FilesAvailable", status="Unknown", reason="NoNodeKnows"}
+        values: 1x370
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="full", type="FilesAvailable", status="True", reason="FileSpaceLow"}
+        values: 1x370
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="denied", type="FileCleanupBlocked", status="True", reason="FileCleanupFailed"}
+        values: 1x370
+      - series: chatroom_operator_room_condition{namespace="chat", chatroom="copy", type="FileCleanupBlocked", status="True", reason="InheritedFiles"}
+        values: 1x370
+    promql_expr_test:
+      - expr: count by (alertname, chatroom) (ALERTS{alertstate="firing", chatroom!=""})
+        eval_time: 365m
+        exp_samples:
+          - {labels: '{alertname="ChatRoomFilesUnavailable", chatroom="away"}', value: 1}
+          - {labels: '{alertname="ChatRoomFileSpaceLow", chatroom="full"}', value: 1}
+          - {labels: '{alertname="ChatRoomFileCleanupFailing", chatroom="denied"}', value: 1}
+
   - name: a CRD that is rolled back, and upgraded again
     interval: 1m
     input_series:

@@ -11,6 +11,9 @@
 {{- $_ := set $spec $field $value -}}
 {{- end -}}
 {{- end -}}
+{{- with $spec.files -}}
+{{- $_ := set $spec "files" (set (deepCopy .) "publicUrl" (include "chatroom.public-url" $)) -}}
+{{- end -}}
 {{- include "chatroom.remove-nulls" $spec -}}
 {{- toYaml $spec -}}
 {{- end }}

@@ -11,7 +11,13 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "chatroom.labels" $ | nindent 4 }}
-  {{- with .annotations }}
+  {{- $defaults := dict }}
+  {{- if $.Values.files }}
+  {{- /* ingress-nginx rejects bodies above 1 MB. Stream them to the chat nodes, which enforce their own limits. */}}
+  {{- $_ := set $defaults "nginx.ingress.kubernetes.io/proxy-body-size" "0" }}
+  {{- $_ := set $defaults "nginx.ingress.kubernetes.io/proxy-request-buffering" "off" }}
+  {{- end }}
+  {{- with merge (deepCopy (.annotations | default dict)) $defaults }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -318,6 +318,11 @@ pub fn node_index_of(pod: &Value) -> Result<usize> {
     }
 }
 
+pub fn pod_address(pod: &Value, port: u16) -> Result<SocketAddr> {
+    let ip = pod["status"]["podIP"].as_str().context("the pod has no IP address")?;
+    Ok(SocketAddr::new(ip.parse()?, port))
+}
+
 pub fn find_condition(room: &Value, kind: &str) -> Option<Condition> {
     let found =
         room["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)?;

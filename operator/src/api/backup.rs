@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ArchiveGap, CaSource, DurationText, LogArchive, Resources, SecretSource, TimeText};
+use super::{ArchiveGap, CaSource, DurationText, LogArchive, Resources, SecretSource, TimeText, s3_rules};
 
 /// Settings for scheduled backups of a running room.
 ///
@@ -179,28 +179,19 @@ impl S3Bucket {
 pub struct S3Bucket {
     /// Name of the bucket, which must exist.
     #[schemars(length(min = 1, max = 255))]
-    #[schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^[-._a-zA-Z0-9]+$')",
-        "message": "must be only the bucket name: put a path in prefix, and the server's URL in endpoint"
-    }]))]
+    #[schemars(extend("x-kubernetes-validations" = [s3_rules::bucket()]))]
     pub bucket: String,
 
     /// Key prefix within the bucket, such as backups/chat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
-    #[schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^[-._=/a-zA-Z0-9]*$')",
-        "message": "must contain only letters, digits, '/', '-', '_', '=' and '.'"
-    }]))]
+    #[schemars(extend("x-kubernetes-validations" = [s3_rules::prefix()]))]
     pub prefix: Option<String>,
 
     /// Endpoint URL, for object storage other than AWS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
-    #[schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^https?://[^/@ ]+(/[^ ]*)?$')",
-        "message": "must be a URL of the form https://HOST or http://HOST:PORT, without credentials"
-    }]))]
+    #[schemars(extend("x-kubernetes-validations" = [s3_rules::endpoint()]))]
     pub endpoint: Option<String>,
 
     /// Region of the bucket. Defaults to the EKS cluster's region when a ServiceAccount role is used, and

@@ -6,9 +6,9 @@
 //! it.
 //!
 //! `spec.rs` defines the top level of the spec, with one file per section: `mode.rs`, `node.rs` with
-//! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` with `log_archive.rs`, and
-//! `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs` defines ChatExperiment.
-//! `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
+//! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` with `log_archive.rs`,
+//! `files.rs` and `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs` defines
+//! ChatExperiment. `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
 //! `crd_revision.rs` the detection of outdated CRDs.
 
 mod autoscaling;
@@ -20,6 +20,7 @@ mod data;
 mod experiment;
 mod experiment_arm;
 mod experiment_threshold;
+mod files;
 mod hook;
 mod log_archive;
 mod mode;
@@ -27,6 +28,7 @@ mod network;
 mod node;
 mod pod_template;
 mod resources;
+mod s3_rules;
 mod shared_schemas;
 mod spec;
 mod status;
@@ -53,6 +55,7 @@ pub use experiment_arm::{
     HpaSelectPolicy, HpaTolerance, NodeStartupTime,
 };
 pub use experiment_threshold::Threshold;
+pub use files::{FileBucket, FileVolume, Files};
 pub use hook::Hook;
 pub use log_archive::{ArchiveGap, LogArchive, TimeText};
 pub use mode::{

@@ -9,8 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Autoscaling, Backup, Chat, ChatRoomStatus, Listeners, Mode, NetworkPolicy, Node, PodTemplate, Restore,
-    Service,
+    Autoscaling, Backup, Chat, ChatRoomStatus, Files, Listeners, Mode, NetworkPolicy, Node, PodTemplate,
+    Restore, Service,
 };
 
 /// Desired state of the chat service.
@@ -60,6 +60,11 @@ pub struct ChatRoomSpec {
     /// Chat settings, such as the message of the day, channels and history.
     #[serde(default)]
     pub chat: Chat,
+
+    /// File uploads, stored in S3 or on a shared volume. Backups do not contain the files. The FilesAvailable
+    /// condition reports the state of the storage. Requires feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Files>,
 
     /// Ports that clients connect to. At least one must be enabled.
     #[serde(default)]

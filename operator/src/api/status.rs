@@ -142,13 +142,14 @@ pub struct ChatRoomStatus {
     /// Conditions of the room.
     ///
     /// Ready and RolledOut are always present. StoreReachable is present in stateless rooms,
+    /// FilesAvailable with `spec.files`,
     /// BackedUp with `spec.backup`, Archived with `spec.backup.archive`, and Restored with `spec.restore`.
     /// Hibernated is present with `spec.hibernated`, and replaces Ready once it is true.
     ///
     /// These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
     /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
-    /// CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted
-    /// and DataLost.
+    /// CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
+    /// FileCleanupBlocked and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

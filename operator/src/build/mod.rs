@@ -11,6 +11,7 @@ mod config_map;
 mod deployment;
 mod disruption_budget;
 pub(crate) mod env;
+pub(crate) mod file_storage;
 mod metadata;
 pub(crate) mod network_policy;
 mod node_pod;

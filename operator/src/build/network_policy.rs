@@ -1,8 +1,8 @@
 //! NetworkPolicy of the chat nodes.
 //!
 //! The client ports are open to everyone. Only the operator and backup pods may connect to the admin and
-//! control ports. Egress is limited to DNS, and to the store or the node's peers. An external store or an
-//! identity provider can be anywhere, so either allows all TCP egress.
+//! control ports. Egress is limited to DNS, and to the store or the node's peers. An external store, an
+//! identity provider or an S3 server for files can be anywhere, so each allows all TCP egress.
 //!
 //! Probes come from the Kubernetes node itself, which every policy engine allows.
 
@@ -18,7 +18,7 @@ use k8s_openapi::{
 use super::{backup, metadata, store};
 use crate::{
     names,
-    validate::{Room, RoomMode, Store},
+    validate::{FileStorage, Room, RoomMode, Store},
 };
 
 /// Ports allowed for DNS egress. The DNS pods of some Kubernetes distributions listen on 5353 instead of 53.
@@ -86,9 +86,10 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
         // The host and port are in a Secret that only the nodes read.
         RoomMode::Stateless(Store::External(_)) => to_any_tcp_port(),
     };
-    // The identity provider may run in the cluster, where its pods can listen on any port.
-    let to_provider = room.identity_provider.as_ref().map(|_| to_any_tcp_port());
-    let built_in = [to_name_servers(), to_log].into_iter().chain(to_provider);
+    // These servers may run in the cluster, where their pods can listen on another port than their URL has.
+    let uses_other_servers =
+        room.identity_provider.is_some() || matches!(room.file_storage, Some(FileStorage::S3(_)));
+    let built_in = [to_name_servers(), to_log].into_iter().chain(uses_other_servers.then(to_any_tcp_port));
     built_in.chain(room.network_policy.egress.iter().cloned()).collect()
 }
 

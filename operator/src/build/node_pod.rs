@@ -16,7 +16,7 @@ use k8s_openapi::{
 use super::{
     ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, HOOK_TOKENS_DIRECTORY,
     IDENTITY_PROVIDER_CA_FILE, IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE,
-    STORE_URL_FILE, WEB_TLS_DIRECTORY, env, metadata, pod_overrides, security, store, volumes,
+    STORE_URL_FILE, WEB_TLS_DIRECTORY, env, file_storage, metadata, pod_overrides, security, store, volumes,
 };
 use crate::{
     api::{CaSource, KeyRef},
@@ -52,7 +52,7 @@ pub const USER_SECRET_VOLUMES: [&str; 5] =
     [IRCS_VOLUME, WEBS_VOLUME, ACCOUNTS_VOLUME, CLIENT_SECRET_VOLUME, STORE_CREDENTIALS_VOLUME];
 
 /// Names of all volumes that the operator may add to the pods of the chat nodes and the managed store.
-pub const RESERVED_VOLUME_NAMES: [&str; 14] = [
+pub const RESERVED_VOLUME_NAMES: [&str; 17] = [
     CONFIG_VOLUME,
     STORE_URL_VOLUME,
     STORE_CA_VOLUME,
@@ -65,6 +65,9 @@ pub const RESERVED_VOLUME_NAMES: [&str; 14] = [
     CLIENT_SECRET_VOLUME,
     IDENTITY_PROVIDER_CA_VOLUME,
     HOOK_TOKENS_VOLUME,
+    file_storage::FILES_VOLUME,
+    file_storage::CREDENTIALS_VOLUME,
+    file_storage::CA_VOLUME,
     names::DATA_VOLUME,
     store::AUTH_VOLUME,
 ];
@@ -77,7 +80,7 @@ pub(super) struct MountedVolume {
 }
 
 impl MountedVolume {
-    fn read_only(volume: Volume, directory: &str) -> Self {
+    pub(super) fn read_only(volume: Volume, directory: &str) -> Self {
         let mount = volumes::read_only(&volume.name, directory);
         Self { volume: Some(volume), mount }
     }
@@ -99,8 +102,13 @@ pub(super) fn template(room: &Room) -> PodTemplateSpec {
 }
 
 fn base_template(room: &Room) -> PodTemplateSpec {
-    let mounted =
-        [log_volumes(room), certificate_volumes(room), account_volumes(room), vec![hook_tokens_volume(room)]];
+    let mounted = [
+        log_volumes(room),
+        certificate_volumes(room),
+        account_volumes(room),
+        vec![hook_tokens_volume(room)],
+        file_storage::mounted_volumes(room),
+    ];
     let (sources, mounts) = split_volumes(mounted.into_iter().flatten());
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -117,7 +125,9 @@ fn base_template(room: &Room) -> PodTemplateSpec {
             ..ObjectMeta::default()
         }),
         spec: Some(PodSpec {
-            service_account_name: Some(names::service_account(&room.name)),
+            service_account_name: Some(
+                file_storage::service_account(room).unwrap_or_else(|| names::service_account(&room.name)),
+            ),
             automount_service_account_token: Some(false),
             // Disabled, because Kubernetes would otherwise add environment variables for every Service in the
             // namespace.
@@ -292,7 +302,7 @@ fn account_volumes(room: &Room) -> Vec<MountedVolume> {
 ///
 /// A room without hooks has the volume too, so that adding the first hook does not restart the pods.
 fn hook_tokens_volume(room: &Room) -> MountedVolume {
-    let volume = volumes::optional_secret(HOOK_TOKENS_VOLUME, &room.hooks_secret);
+    let volume = volumes::optional(volumes::secret(HOOK_TOKENS_VOLUME, &room.hooks_secret));
     MountedVolume::read_only(volume, HOOK_TOKENS_DIRECTORY)
 }
 

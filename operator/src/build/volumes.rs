@@ -34,10 +34,14 @@ pub(super) fn secret(volume: &str, secret: &str) -> Volume {
     secret_items(volume, secret, None)
 }
 
-/// Returns a volume that exposes every key of a Secret as a file, and is empty while the Secret does not exist.
-pub(super) fn optional_secret(volume: &str, secret: &str) -> Volume {
-    let mut volume = secret_items(volume, secret, None);
-    volume.secret.get_or_insert_default().optional = Some(true);
+/// Marks a Secret or ConfigMap volume as optional, so that it is empty while its source does not exist.
+pub(super) fn optional(mut volume: Volume) -> Volume {
+    if let Some(secret) = &mut volume.secret {
+        secret.optional = Some(true);
+    }
+    if let Some(config_map) = &mut volume.config_map {
+        config_map.optional = Some(true);
+    }
     volume
 }
 

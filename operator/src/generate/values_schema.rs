@@ -10,6 +10,8 @@ pub(super) fn schema_json() -> anyhow::Result<String> {
     let mut crd = serde_json::to_value(api::chat_room_crd())?;
     let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
     to_strict_json_schema(&mut schema);
+    // The chart can derive `publicUrl`, the only required field of `files`.
+    schema["properties"]["files"].as_object_mut().context("the spec has files")?.remove("required");
     make_optional_fields_nullable(&mut schema);
     // The chart provides a default for the required `mode` field.
     schema.as_object_mut().context("the schema of the spec is an object")?.remove("required");

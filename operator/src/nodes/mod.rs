@@ -18,7 +18,8 @@ use std::{
 use autoscaler::{Load, REBALANCE_INTERVAL};
 use contract::{
     duration::Span,
-    ports,
+    files::FilesStatus,
+    history_size, ports,
     status::{NodeState, NodeStatus},
 };
 use k8s_openapi::api::core::v1::Pod;
@@ -422,6 +423,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         managed_accounts,
         hook_problems,
         archiver,
+        files,
         shards: _,
         draining_remaining: _,
         cluster,
@@ -436,7 +438,12 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         (durability, durability_caveat),
         archiver.as_ref().map(|report| (report.phase, report.problem.is_some(), &report.last_gap)),
         (damaged_history, is_history_unverified, certificate_expiry, hook_problems),
-        (pending_deletions, managed_accounts, history.map(contract::history_size::HistorySize::rounded)),
+        (pending_deletions, managed_accounts, history.map(history_size::HistorySize::rounded)),
+        files.clone().map(|files| FilesStatus {
+            count: 0,
+            bytes: history_size::round_up(files.bytes),
+            ..*files
+        }),
         cluster.clone().map(|mut cluster| {
             cluster.history.iter_mut().for_each(|history| history.round_sizes());
             cluster

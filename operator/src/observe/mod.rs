@@ -6,6 +6,7 @@
 //! - For the volumes and Kubernetes nodes that unschedulable pods are waiting for.
 //! - For the events of a workload whose pods or Jobs cannot be created.
 //! - For the pods of backup and restore Jobs, and of a log archiver that is not healthy.
+//! - For the PVC that stores the room's files.
 //!
 //! `caches.rs` has the watches. Other files find orphaned objects (`adoption.rs`), changes by admission
 //! policies (`mutations.rs`), external autoscalers (`autoscalers.rs`), namespaces with their own operator
@@ -17,6 +18,7 @@ mod autoscalers;
 mod backup;
 mod caches;
 pub mod creation_errors;
+mod file_claim;
 mod kubernetes_nodes;
 mod mutations;
 mod other_operator;
@@ -49,6 +51,7 @@ use crate::{
 
 pub use backup::{JobRun, ObservedBackups};
 pub use caches::{Caches, RoomChanges, StoredRoom, has_room, room_of};
+pub use file_claim::FileClaim;
 pub use kubernetes_nodes::{KubernetesNodeState, VolumeHost};
 pub use mutations::{MutatedHashes, MutatedObjects};
 pub use other_operator::{OtherOperator, find_other_operator};
@@ -74,6 +77,8 @@ pub struct Observed {
     pub claims: Vec<Arc<PersistentVolumeClaim>>,
     /// PersistentVolumeClaim of the room's operator-managed database, if any.
     pub store_claim: Option<Arc<PersistentVolumeClaim>>,
+    /// State of the PVC in `spec.files.volume`, if that field is set.
+    pub file_claim: Option<FileClaim>,
     /// The Kubernetes nodes that hold the volumes of unschedulable pods, keyed by PVC name.
     pub volume_hosts: BTreeMap<String, VolumeHost>,
     /// The error that prevents each StatefulSet from creating pods, keyed by StatefulSet name.
@@ -222,6 +227,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         store_pods,
         claims,
         store_claim,
+        file_claim: file_claim::read(client, room).await?,
         volume_hosts,
         pod_creation_errors,
         rollout_hold_reason: None,

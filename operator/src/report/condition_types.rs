@@ -69,6 +69,11 @@ pub const ARCHIVED: &str = "Archived";
 /// Condition type that reports whether the room was restored from a backup. The condition is present while
 /// `spec.restore` is set.
 pub const RESTORED: &str = "Restored";
+/// Condition type that reports whether the chat nodes can use the storage of uploaded files. The condition is
+/// present while `spec.files` is set.
+pub const FILES_AVAILABLE: &str = "FilesAvailable";
+/// Condition type that is set while the room cannot or may not delete some unused files.
+pub const FILE_CLEANUP_BLOCKED: &str = "FileCleanupBlocked";
 
 pub const BACKUP_STORED: &str = "BackupStored";
 pub const BACKUP_INCOMPLETE: &str = "BackupIncomplete";
@@ -158,6 +163,13 @@ pub const DAMAGED_CHUNKS: &str = "DamagedChunks";
 pub const INVALID_ENTRIES: &str = "InvalidEntries";
 pub const NO_USABLE_ACCOUNT: &str = "NoUsableAccount";
 pub const NO_USABLE_TOKEN: &str = "NoUsableToken";
+pub const FILE_STORAGE_USABLE: &str = "FileStorageUsable";
+pub const FILE_STORAGE_FAILED: &str = "FileStorageFailed";
+pub const FILE_CLAIM_UNUSABLE: &str = "FileClaimUnusable";
+pub const FILE_SPACE_LOW: &str = "FileSpaceLow";
+pub const FILE_CLEANUP_FAILED: &str = "FileCleanupFailed";
+pub const INHERITED_FILES: &str = "InheritedFiles";
+pub const FEATURE_LEVEL_TOO_LOW: &str = "FeatureLevelTooLow";
 pub const CERTIFICATE_EXPIRES_SOON: &str = "CertificateExpiresSoon";
 pub const CERTIFICATE_EXPIRED: &str = "CertificateExpired";
 pub const PAUSED: &str = "Paused";

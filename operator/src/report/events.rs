@@ -120,8 +120,13 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
         })
         // For these types, `Unknown` means that nothing has happened yet, or repeats what `Ready` says.
         .filter(|condition| {
-            ![condition_types::BACKED_UP, condition_types::ARCHIVED, condition_types::RESTORED]
-                .contains(&&*condition.type_)
+            ![
+                condition_types::BACKED_UP,
+                condition_types::ARCHIVED,
+                condition_types::RESTORED,
+                condition_types::FILES_AVAILABLE,
+            ]
+            .contains(&&*condition.type_)
                 || condition.status != "Unknown"
         })
         // Skip `Stalled` if `Ready` has the same reason, because `Ready` produces its own event.
@@ -146,6 +151,7 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::HISTORY_DAMAGED,
                 condition_types::ACCOUNTS_INVALID,
                 condition_types::HOOKS_INVALID,
+                condition_types::FILE_CLEANUP_BLOCKED,
                 condition_types::CERTIFICATE_EXPIRING,
                 condition_types::SETTINGS_IGNORED,
                 condition_types::SIGN_IN_UNRESTRICTED,
@@ -155,8 +161,12 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
             ];
             let good = !problem_types.contains(&condition.type_.as_str())
                 && condition.status == "True"
-                && ![condition_types::EXPIRED_BACKUPS_KEPT, condition_types::BACKUP_INCOMPLETE]
-                    .contains(&condition.reason.as_str());
+                && ![
+                    condition_types::EXPIRED_BACKUPS_KEPT,
+                    condition_types::BACKUP_INCOMPLETE,
+                    condition_types::FILE_SPACE_LOW,
+                ]
+                .contains(&condition.reason.as_str());
             let type_ = if good { EventType::Normal } else { EventType::Warning };
             event(type_, &condition.reason, "Observe", &condition.message)
         })

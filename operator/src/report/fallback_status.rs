@@ -14,12 +14,13 @@ use crate::{
 
 /// Condition types that report the room as healthy. They must not stay `True` while the operator cannot
 /// verify the room's state.
-const HEALTH_CONDITION_TYPES: [&str; 6] = [
+const HEALTH_CONDITION_TYPES: [&str; 7] = [
     condition_types::READY,
     condition_types::ROLLED_OUT,
     condition_types::STORE_REACHABLE,
     condition_types::BACKED_UP,
     condition_types::ARCHIVED,
+    condition_types::FILES_AVAILABLE,
     condition_types::HIBERNATED,
 ];
 

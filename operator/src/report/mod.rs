@@ -18,6 +18,7 @@ mod failed_writes;
 mod failover;
 mod failover_capacity;
 pub mod fallback_status;
+mod files;
 mod guarantees;
 mod hibernation;
 mod history;

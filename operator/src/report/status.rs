@@ -101,6 +101,8 @@ pub fn status(
     room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level, old_conditions));
     room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
     room_conditions.extend(super::hooks::hooks_invalid_condition(chat_room, observed, old_conditions));
+    room_conditions.extend(super::files::available_condition(chat_room, valid, observed, now));
+    room_conditions.extend(super::files::cleanup_blocked_condition(chat_room, observed, old_conditions));
     let (pending_deletions, deletion_pending) = deletions::pending_deletions_status(chat_room, observed);
     room_conditions.extend(deletion_pending);
     let (history, history_limited) = super::history::history_status(chat_room, valid, view, observed);

@@ -95,6 +95,7 @@ pub(crate) fn serving_node() -> NodeStatus {
         managed_accounts: None,
         hook_problems: Vec::new(),
         archiver: None,
+        files: None,
         is_history_unverified: false,
         certificate_expiry: Default::default(),
         shards: Vec::new(),

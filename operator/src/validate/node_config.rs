@@ -46,6 +46,9 @@ pub(super) fn node_config(
         hide_addresses: chat.hide_addresses,
         chat: chat_settings(chat, errors),
         hooks: hooks_config(spec, errors),
+        // The caller sets this section, which depends on more than the spec.
+        files: None,
+        push: None,
         feature_level: node.feature_level.or(defaults.feature_level),
         resume_window: errors.parse_bounded_duration(
             "spec.node.resumeWindow",

@@ -15,6 +15,7 @@ mod experiment;
 mod external_autoscalers;
 mod external_changes;
 mod fault;
+mod files;
 mod first_install;
 mod helm_changes;
 mod hibernation;
@@ -197,8 +198,10 @@ scenarios! {
     Independent {
     tls::room_serves_over_tls [] "a room with TLS names the missing Secret, then serves IRC and the web page with it",
     accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank password schedules the account's deletion",
-    hooks::alerts_arrive_while_pods_are_killed [Long] "Alertmanager sends 200 alerts to the example room for a team while its pods are killed, and every alert is in the channel",
+    hooks::alerts_arrive_while_pods_are_killed [Long ObjectStore] "Alertmanager sends 200 alerts to the example room for a team while its pods are killed, and every alert is in the channel",
     hooks::hooks_change_without_a_restart [Long ObjectStore] "in the room of the chart's values for a team, hooks are added, rotated and removed without a restart, no report contains a token, and a backup succeeds",
+    files::files_are_shared_through_a_bucket [ObjectStore] "a file that is uploaded through one pod is read through another while the third is deleted, and an S3 outage is reported",
+    files::restored_room_finds_its_files [Long] "a room serves while its PVC for files is missing, and mounts it later; a restored room reads and adopts the files",
     hibernation::rooms_hibernate_and_wake [] "rooms of both modes hibernate and wake with all messages, and `helm --wait` returns",
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
@@ -246,7 +249,7 @@ scenarios! {
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, an S3 outage, a quota and a lost store: all data is retained or restored, and no condition wrongly reports success",
     }
     Installations {
-    tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, post an alert, back it up, restore it and upgrade the charts",
+    tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, post an alert, share a file, back it up, restore it and upgrade the charts",
     deletion::older_crd_stops_the_operator [] "the CRD is rolled back and upgraded again: the operator says so, and the room keeps its backups and its spec",
     cluster_policies::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
     first_install::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",

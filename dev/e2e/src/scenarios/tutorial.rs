@@ -23,5 +23,6 @@ pub(super) async fn tutorial_works_as_written(world: &mut World) -> Result<Strin
     ensure!(output.lines().any(|line| line == "ok"), "the hook did not respond with `ok`:\n{output}");
     let is_alert = |line: &str| line.contains(":alertmanager/hook!") && line.contains("[FIRING:1] DiskFull");
     ensure!(output.lines().any(is_alert), "the alert is not in the channel:\n{output}");
+    ensure!(output.lines().any(|line| line == "Agenda for Monday"), "the file was not downloaded:\n{output}");
     Ok(format!("{} blocks of commands", blocks.len()))
 }

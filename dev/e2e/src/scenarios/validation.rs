@@ -35,6 +35,12 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
     ("{mode: {stateful: {}}, chat: {history: {maxAge: a week}}}", &["maxAge"]),
     ("{mode: {stateful: {}}, node: {resumeWindow: '5'}}", &["resumeWindow"]),
     ("{mode: {stateful: {}}, service: {nodePorts: {irc: 30667}}}", &["nodePorts", "NodePort"]),
+    ("{mode: {stateful: {}}, files: {publicUrl: 'https://a.example'}}", &["exactly one of s3 and volume"]),
+    (
+        "{mode: {stateful: {}}, files: {publicUrl: a.example, volume: {claimName: c}}}",
+        &["publicUrl", "https://"],
+    ),
+    ("{mode: {stateful: {}}, files: {publicUrl: 'https://a.example', s3: {bucket: b}}}", &["secretName"]),
     ("{mode: {stateful: {}}, backup: {to: {}}}", &["spec.backup.to", "exactly one of"]),
     ("{mode: {stateful: {}}, backup: {to: {s3: {bucket: b}}}}", &["secretName"]),
     (

@@ -4,6 +4,7 @@ mod certificates;
 mod damaged_history;
 mod data_loss;
 mod deletions;
+mod files;
 mod hibernation;
 mod history;
 mod hooks;

@@ -54,7 +54,7 @@ pub(in crate::scenarios) async fn hooks_change_without_a_restart(world: &mut Wor
     for token in [&team.token, FIRST_TOKEN, ROTATED_TOKEN] {
         ensure!(!diagnostics.contains(token), "a log or the report contains the token {token}");
     }
-    check_backup(world, room).await?;
+    check_backup(&team.bucket, room).await?;
     room.cluster.helm(&["uninstall", room.name, "--namespace", room.namespace]).await?;
     team.delete().await?;
     Ok(String::new())
@@ -99,8 +99,7 @@ async fn logs_and_report(world: &World, room: Room<'_>) -> Result<String> {
 }
 
 /// Takes a backup to a test bucket, with the credentials that the example's commands have stored.
-async fn check_backup(world: &World, room: Room<'_>) -> Result<()> {
-    let bucket = Bucket::start(world).await?;
+async fn check_backup(bucket: &Bucket, room: Room<'_>) -> Result<()> {
     let mut location = bucket.location();
     location["s3"]["secretName"] = json!("team-backups");
     room.patch_spec(json!({"backup": {"to": location, "suspend": false}})).await?;

@@ -8,10 +8,11 @@ mod failover;
 mod http;
 mod team_room;
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
 use serde_json::Value;
+
+use crate::room::pod_address;
 
 pub(super) use self::{
     changes::hooks_change_without_a_restart, failover::alerts_arrive_while_pods_are_killed,
@@ -19,11 +20,6 @@ pub(super) use self::{
 
 /// Timeout for each wait. It includes the minute or so in which the kubelet updates a mounted Secret.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
-
-fn pod_address(pod: &Value, port: u16) -> Result<SocketAddr> {
-    let ip = pod["status"]["podIP"].as_str().context("the pod has no IP address")?;
-    Ok(SocketAddr::new(ip.parse()?, port))
-}
 
 /// Returns the ID of each pod's container. The ID changes when the container restarts or the pod is replaced.
 fn container_ids(pods: &[Value]) -> Vec<&Value> {

@@ -3,18 +3,26 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use chat_backup::test_server::{ACCESS_KEY, SECRET_KEY};
+use chat_backup::test_server::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use clients::irc::{Connection, ReceivedLine};
 use contract::ports;
+use tempfile::NamedTempFile;
 
 use super::pod_address;
-use crate::{room::Room, scenarios::World};
+use crate::{
+    room::Room,
+    scenarios::{World, scheduled_backup::Bucket},
+};
 
 const CREATE_TIMEOUT: Duration = Duration::from_mins(5);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The placeholder bucket for files in the examples.
+const EXAMPLE_FILE_BUCKET: &str = "bucket: chat-files";
 
 pub(super) struct TeamRoom<'a> {
     pub(super) room: Room<'a>,
+    /// The bucket that stores the room's files.
+    pub(super) bucket: Bucket,
     /// Token of the hook `alertmanager`.
     pub(super) token: String,
     /// Password of the account `ann`.
@@ -25,11 +33,20 @@ impl<'a> TeamRoom<'a> {
     /// Runs the indented commands in the comments of the file `example`, in the world's namespace.
     pub(super) async fn create(world: &'a World, example: &str) -> Result<Self> {
         let text = fs::read_to_string(example).with_context(|| format!("cannot read {example}"))?;
+        // Chat nodes contact the file storage as soon as they start, so the commands get a copy of the example
+        // that refers to a test server.
+        ensure!(text.contains(EXAMPLE_FILE_BUCKET), "{example} does not contain {EXAMPLE_FILE_BUCKET:?}");
+        let bucket = Bucket::start(world).await?;
+        let location = format!("bucket: {BUCKET}, endpoint: 'http://{}'", bucket.0.address());
+        let copy = NamedTempFile::with_suffix(".yaml")?;
+        fs::write(&copy, text.replace(EXAMPLE_FILE_BUCKET, &location))?;
+        let text = text.replace(example, &copy.path().to_string_lossy());
         let commands: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("#   ")).collect();
         let namespace = world.namespace;
         let script = format!(
             r#"set -o errexit -o nounset
             AWS_ACCESS_KEY_ID='{ACCESS_KEY}' AWS_SECRET_ACCESS_KEY='{SECRET_KEY}'
+            FILES_ACCESS_KEY_ID='{ACCESS_KEY}' FILES_SECRET_ACCESS_KEY='{SECRET_KEY}'
             export HELM_NAMESPACE={namespace}
             kubectl() {{ command kubectl --namespace {namespace} "$@"; }}
             {}"#,
@@ -43,8 +60,10 @@ impl<'a> TeamRoom<'a> {
         let room = world.room(namespace, "team");
         // The example's bucket is a placeholder, which a scheduled backup must not contact.
         room.patch_spec(serde_json::json!({"backup": {"suspend": true}})).await?;
+        room.wait_condition("FilesAvailable", "True", &[], CREATE_TIMEOUT).await?;
         Ok(Self {
             room,
+            bucket,
             token: printed("Path of the hook: /hooks/")?,
             password: printed("Password of ann: ")?,
         })
@@ -79,7 +98,13 @@ impl<'a> TeamRoom<'a> {
 
     /// Deletes the room with its retained volumes and its Secrets.
     pub(super) async fn delete(self) -> Result<()> {
-        let objects = ["chatroom/team", "secret/team-accounts", "secret/team-hooks", "secret/team-backups"];
+        let objects = [
+            "chatroom/team",
+            "secret/team-accounts",
+            "secret/team-hooks",
+            "secret/team-files",
+            "secret/team-backups",
+        ];
         self.room.kubectl(&[&["delete", "--ignore-not-found"][..], &objects].concat()).await?;
         self.room.kubectl(&["delete", "pvc", "--selector=chatroom.dev/room=team"]).await.map(drop)
     }

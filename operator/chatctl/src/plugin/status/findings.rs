@@ -9,9 +9,10 @@ use operator::{
     reason::kubectl_command,
     report::condition_types::{
         ARCHIVED, BACKED_UP, BACKUP_INCOMPLETE, BACKUP_SUSPENDED, BOOTSTRAPPING, CERTIFICATE_EXPIRES_SOON,
-        CERTIFICATE_EXPIRING, CHANGING_MEMBERS, EXPIRED_BACKUPS_KEPT, GROWING, HIBERNATED, HIBERNATING,
-        NO_BACKUP, NO_BACKUP_YET, PAUSED, READY, RECONCILING, RECONFIGURING, RESTORED, ROLLED_OUT, ROLLING,
-        ROOM_HAD_DATA, SCALED_TO_ZERO, SCALING_LIMITED, STALLED, STORE_REACHABLE,
+        CERTIFICATE_EXPIRING, CHANGING_MEMBERS, EXPIRED_BACKUPS_KEPT, FILE_SPACE_LOW, FILES_AVAILABLE,
+        GROWING, HIBERNATED, HIBERNATING, INHERITED_FILES, NO_BACKUP, NO_BACKUP_YET, PAUSED, READY,
+        RECONCILING, RECONFIGURING, RESTORED, ROLLED_OUT, ROLLING, ROOM_HAD_DATA, SCALED_TO_ZERO,
+        SCALING_LIMITED, STALLED, STORE_REACHABLE,
     },
     report::events::TRANSIENT_REASONS,
 };
@@ -23,10 +24,11 @@ use crate::plugin::{installation, room::Room};
 ///
 /// Conditions of all other types are always shown to the user, including unknown types from a later operator
 /// version.
-const POSITIVE_CONDITIONS: [&str; 6] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, ARCHIVED, RESTORED];
+const POSITIVE_CONDITIONS: [&str; 7] =
+    [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, ARCHIVED, RESTORED, FILES_AVAILABLE];
 /// Condition reasons for states that are intentional or harmless. They are reported as notes instead of
 /// problems.
-const HARMLESS_REASONS: [&str; 8] = [
+const HARMLESS_REASONS: [&str; 9] = [
     HIBERNATED,
     HIBERNATING,
     PAUSED,
@@ -35,6 +37,7 @@ const HARMLESS_REASONS: [&str; 8] = [
     NO_BACKUP_YET,
     EXPIRED_BACKUPS_KEPT,
     ROOM_HAD_DATA,
+    INHERITED_FILES,
 ];
 /// Condition reasons that indicate a routine change in progress.
 const ROUTINE_CHANGE_REASONS: [&str; 5] = [ROLLING, RECONFIGURING, CHANGING_MEMBERS, GROWING, BOOTSTRAPPING];
@@ -136,7 +139,7 @@ pub(super) fn collect_findings(room: &Room, now: Timestamp) -> Vec<Finding> {
 fn is_good(condition: &Condition) -> bool {
     POSITIVE_CONDITIONS.contains(&condition.type_.as_str())
         && condition.status == "True"
-        && ![EXPIRED_BACKUPS_KEPT, BACKUP_INCOMPLETE].contains(&condition.reason.as_str())
+        && ![EXPIRED_BACKUPS_KEPT, BACKUP_INCOMPLETE, FILE_SPACE_LOW].contains(&condition.reason.as_str())
 }
 
 fn severity(condition: &Condition, room: &Room) -> Severity {
@@ -149,8 +152,8 @@ fn severity(condition: &Condition, room: &Room) -> Severity {
         }
         // A room without nodes gets no new messages.
         BACKED_UP => reason == BACKUP_SUSPENDED && is_stopped,
-        // The archiver is starting, or another condition explains why no chat node is serving.
-        ARCHIVED => condition.status == "Unknown",
+        // The first report is pending, or another condition explains why no chat node is serving.
+        ARCHIVED | FILES_AVAILABLE => condition.status == "Unknown",
         STORE_REACHABLE | RESTORED => condition.status == "Unknown" && is_stopped,
         // Short-lived certificates are always close to their expiry.
         CERTIFICATE_EXPIRING => reason == CERTIFICATE_EXPIRES_SOON,

@@ -3,7 +3,7 @@
 use contract::backup::format_size;
 use operator::{
     api::{Durability, Guarantees, PendingDeletion},
-    report::condition_types::{self, ARCHIVED, READY},
+    report::condition_types::{self, ARCHIVED, FILE_STORAGE_USABLE, FILES_AVAILABLE, READY},
 };
 use serde_json::Value;
 
@@ -73,6 +73,7 @@ impl Overview {
             ("Guarantees", status.guarantees.as_ref().map(durability)),
             ("Survives", status.guarantees.as_ref().map(|guarantees| tolerance(guarantees, &self.spec))),
             ("Last failover", failover),
+            ("Files", self.files()),
             ("Backups", Some(self.schedule().unwrap_or_else(|| "not configured: set spec.backup".into()))),
             (
                 "History",
@@ -123,6 +124,15 @@ impl Overview {
             text(&backup["schedule"]),
             text(&backup["timeZone"])
         ))
+    }
+
+    fn files(&self) -> Option<String> {
+        let available = condition_types::find(&self.status.conditions, FILES_AVAILABLE)?;
+        Some(if available.reason == FILE_STORAGE_USABLE {
+            available.message.trim_start_matches("files are ").to_owned()
+        } else {
+            format!("{}, see below", available.reason)
+        })
     }
 
     fn log_archive(&self) -> Option<String> {

@@ -36,7 +36,7 @@ import { isService } from './services.js';
  * @property {typeof import('./file-requests.js').uploadFile} upload
  * @property {() => number} now
  * @property {() => void} onChange
- * @property {(text: string) => void} onProblem Called if a failed upload prevents a message from being sent.
+ * @property {(text: string) => void} onProblem Called if a failed upload or a change prevents a message from being sent.
  * @property {(key: string) => void} onSent Called after the draft of a conversation was sent.
  */
 
@@ -44,6 +44,7 @@ import { isService } from './services.js';
 const MAX_CONCURRENT_UPLOADS = 3;
 /** Age at which a file is uploaded again before it is sent. By default, the server retains unshared files for 4 hours. */
 const MAX_UNSHARED_AGE_MS = 3 * 3_600_000;
+const UNQUEUED_NOTE = 'The message has changed, so it was not sent. Send it when you are ready.';
 
 export class Attachments {
   #client;
@@ -147,9 +148,11 @@ export class Attachments {
     this.#advance();
   }
 
-  /** Cancels `queue` for the open conversation. The uploads continue. */
+  /** Cancels `queue` for the open conversation, and tells the user. The uploads continue. */
   unqueue() {
+    if (!this.isQueued) return;
     this.#activeDraft.queued = undefined;
+    this.#environment.onProblem(UNQUEUED_NOTE);
   }
 
   /** @returns {[string, StoredAttachment[]][]} */
@@ -202,6 +205,7 @@ export class Attachments {
 
   /** @param {Attachment[]} attachments */
   #replaceCurrent(attachments) {
+    this.unqueue();
     this.#drafts.set(this.#client.state.active, attachments.length > 0 ? { attachments } : '');
     this.#advance();
   }

@@ -16,7 +16,6 @@ import { pastedFiles, splitLongDraft } from './pasting.js';
  */
 
 const QUEUED_NOTE = 'Your message will be sent when the upload finishes.';
-const UNQUEUED_NOTE = 'The message has changed, so it was not sent. Send it when you are ready.';
 
 export class ComposerFiles {
   #attachments;
@@ -75,9 +74,7 @@ export class ComposerFiles {
 
   /** Cancels the sending of a message that waits for its uploads, because the user is changing the message. */
   noteEdit() {
-    if (!this.#attachments.isQueued) return;
     this.#attachments.unqueue();
-    this.showProblem(UNQUEUED_NOTE);
   }
 
   get #isEnabled() {
@@ -92,16 +89,19 @@ export class ComposerFiles {
   /** @param {File[]} files */
   #attach(files) {
     if (files.length === 0) return;
-    this.showProblem(this.#refusal || this.#attachments.add(files));
+    this.showProblem('');
+    const problem = this.#refusal || this.#attachments.add(files);
+    if (problem) this.showProblem(problem);
     this.#field.focus();
   }
 
   #attachText() {
     const { content, comment } = splitLongDraft(this.#field.value, this.#latestPaste, this.#composer.isTooLong);
     const file = new File([content], 'pasted-text.txt', { type: 'text/plain; charset=utf-8' });
+    this.showProblem('');
     const problem = this.#refusal || this.#attachments.checkSize(file) || this.#attachments.add([file]);
     if (problem === '') this.#composer.replaceText(comment);
-    this.showProblem(problem);
+    else this.showProblem(problem);
     this.#field.focus();
   }
 

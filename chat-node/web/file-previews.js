@@ -17,6 +17,8 @@ import { FILE_HOST } from './irc.js';
 /** Distance from the visible part of the log at which files start loading. */
 const PRELOAD_MARGIN_PX = 800;
 const RETRY_INTERVAL_MS = 15_000;
+/** Maximum number of failed downloads of a stored image. A corrupt image is indistinguishable from a failed request. */
+const MAX_IMAGE_FAILURES = 5;
 const MAX_CONFIRMED_IDS = 10_000;
 const PROBLEMS = { deleted: 'File deleted', unavailable: 'Unavailable now' };
 
@@ -137,6 +139,7 @@ export class FilePreviews {
       preview.style.width = `${width}px`;
       preview.style.aspectRatio = `${width} / ${height}`;
     }
+    let imageFailures = 0;
     this.#loadWhenNear(preview, async () => {
       if (file.isImage && !preview.querySelector('img')) preview.append(buildImage(file));
       const info = await fetchFileInfo(file);
@@ -154,7 +157,10 @@ export class FilePreviews {
         preview.removeAttribute('href');
         preview.querySelector('img')?.remove();
       }
-      return info.status !== 'unavailable';
+      if (info.status !== 'stored' || !file.isImage) return info.status !== 'unavailable';
+      if (await hasLoaded(preview.querySelector('img'))) return true;
+      imageFailures += 1;
+      return imageFailures >= MAX_IMAGE_FAILURES;
     });
     return preview;
   }
@@ -174,6 +180,19 @@ export class FilePreviews {
     const isDone = await this.#loaders.get(element)?.();
     if (!isDone) setTimeout(() => element.isConnected && this.#observer.observe(element), RETRY_INTERVAL_MS);
   }
+}
+
+/**
+ * Waits for an image, and returns whether it has loaded.
+ * @param {HTMLImageElement | null} image Null if the image has already failed and removed itself.
+ * @returns {Promise<boolean>}
+ */
+async function hasLoaded(image) {
+  if (!image || image.complete) return Boolean(image?.naturalWidth);
+  return new Promise((resolve) => {
+    image.addEventListener('load', () => resolve(true));
+    image.addEventListener('error', () => resolve(false));
+  });
 }
 
 /**

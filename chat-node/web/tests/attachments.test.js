@@ -72,6 +72,7 @@ test('cancelling an upload starts the next one, and sends nothing', async () => 
   page.attachments.queue(COMMENT);
   page.attachments.remove(page.attachments.current[0]);
   assert.equal(page.uploads[0].signal.aborted, true);
+  assert.match(page.problems.join(), /has changed, so it was not sent/);
   for (const index of [1, 2, 3]) await page.finish(index);
   assert.deepEqual(page.messages(), []);
 });

@@ -38,6 +38,7 @@ export async function play(world) {
   await review(world, bert, 'phone');
 
   await linkToOtherHost(bert, irc, url);
+  await retryImage(bert, irc, url);
   await pasteText(anna, irc);
   await recoverFromFailures(world, anna);
 }
@@ -57,8 +58,10 @@ function recordRowHeights() {
 async function sendWhileUploading(world, anna, irc) {
   await world.node.halt();
   await paste(anna, { chart: 'Cancelled' });
-  await anna.page.click('.attachment .remove');
+  await anna.enter('look');
   await paste(anna, { chart: 'Disk' });
+  await reads(anna, '#attachment-note', 'The message has changed, so it was not sent. Send it when you are ready.');
+  await anna.page.click('.attachment .remove');
   await hasAttachments(anna, 'uploading');
   await anna.enter('look');
   await review(world, anna, 'uploading');
@@ -119,6 +122,23 @@ async function linkToOtherHost(bert, irc, url) {
   } finally {
     server.close();
   }
+}
+
+/** Fails the download of an image once, while the request for its name and size succeeds. */
+async function retryImage(bert, irc, url) {
+  const { page } = bert;
+  page.tolerate(/503.*retried\.png/);
+  await page.ask(() => {
+    const original = setTimeout;
+    const retryIntervalMs = 15_000;
+    window.setTimeout = (callback, delay) => original(callback, delay === retryIntervalMs ? 100 : delay);
+  });
+  await page.call('Fetch.enable', { patterns: [{ urlPattern: '*retried.png*', resourceType: 'Image' }] });
+  const paused = page.nextEvent('Fetch.requestPaused');
+  irc.send(`PRIVMSG ${CHANNEL} :${new URL('retried.png', url)}`);
+  await page.call('Fetch.fulfillRequest', { requestId: (await paused).requestId, responseCode: 503 });
+  await page.call('Fetch.disable');
+  await hasImages(bert, 4);
 }
 
 async function pasteText(anna, irc) {

@@ -65,6 +65,7 @@ export class ChatClient {
   #reloaded = false;
   #conversationsWithGaps = new Set();
   #resumedNick = '';
+  #signInRevision = 0;
   #savedConversations = '';
 
   /**
@@ -92,10 +93,12 @@ export class ChatClient {
       query: (message, results) => this.#query(message, results),
       note: (kind, text) => this.#addNote(kind, text),
       store,
+      signInRevision: () => this.#signInRevision,
       now: environment.now,
       setTimeout: environment.setTimeout,
       clearTimeout: environment.clearTimeout,
     };
+    this.session = session;
     const redactions = new Redactions(session);
     this.#sender = new Sender(session, redactions);
     this.#reads = new ReadSync(session);
@@ -462,6 +465,10 @@ export class ChatClient {
       case 'registered':
         this.#handleRegistered(event.nick);
         return;
+      case 'signInToken':
+        this.#signInRevision += 1;
+        this.#environment.stateChanged();
+        return;
       case 'resumed':
         // This is the current nick. The replayed lines start with the previous one and contain the
         // change, so the previous one is kept until they are processed.
@@ -507,6 +514,7 @@ export class ChatClient {
 
   /** Continues in a new session: joins the channels and sends the messages written meanwhile. */
   #handleRegistered(nick) {
+    this.#signInRevision += 1;
     this.#store.update({ nick });
     this.#dispatch({ type: 'identity', nick, offer: this.#offer() });
     this.#loseSession();

@@ -6,7 +6,8 @@ import { keyOf } from './conversations.js';
 import { setText } from './dom.js';
 import { byId, setStatus } from './elements.js';
 import { findMentions } from './mentions.js';
-import { excerptOf, singleLinePreview } from './message-parts.js';
+import { excerptOf } from './message-parts.js';
+import { singleLinePreview } from './message-preview.js';
 import { planMessages } from './multiline.js';
 import { typingText } from './typing.js';
 

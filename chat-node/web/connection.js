@@ -57,7 +57,7 @@ export class Connection {
    * clearTimeout, emit(event) }`.
    *
    * Events: `status`, `registered`, `resumed`, `replayed`, `tokenRejected`, `nickRejected`,
-   * `registrationRejected`, `line`, `batch`, `gap`.
+   * `registrationRejected`, `signInToken`, `line`, `batch`, `gap`.
    *
    * Phases of `status`: `connecting`, `registering`, `resuming`, `online`, `moving` (the server
    * asked to reconnect), `waiting` (until `retryAt`), `stopped` (with the server's close `code`).
@@ -224,6 +224,7 @@ export class Connection {
       this.#store.update({ signInToken: params[1] ?? '', signedInAt: this.#environment.now() });
       // With the password, this tab would come back after the user has signed out everywhere.
       this.#identity = { ...this.#identity, password: '', token: '' };
+      this.#environment.emit({ type: 'signInToken' });
     } else if (command === 'RECONNECT') {
       this.#scheduleReconnect(Number(params[1]));
     } else if (command === 'PONG') {

@@ -5,7 +5,7 @@ import { keyOf } from './conversations.js';
 /** @import { Item, State } from './types.js' */
 
 /** The server stores an invitation right after delivering it. A later one to the same channel is a new invitation. */
-const MAX_STORAGE_DELAY_MS = 60_000;
+export const MAX_STORAGE_DELAY_MS = 60_000;
 
 /**
  * Hides the stored copy of each invitation that was also delivered live, and marks invitations to joined channels as

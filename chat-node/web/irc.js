@@ -125,6 +125,8 @@ export function splitText(text, limit) {
 /** The ISUPPORT tokens with the upload URL and the size limit in bytes. Both are missing if files are turned off. */
 export const FILE_HOST = 'soju.im/FILEHOST';
 export const MAX_FILE_SIZE = 'chatroom.dev/MAXFILESIZE';
+/** The ISUPPORT token with the room's public key for Web Push. It is missing if push is turned off. */
+export const VAPID = 'VAPID';
 
 /** The parameters of ISUPPORT that apply until the server sends its own. */
 export function defaultSupport() {

@@ -54,6 +54,15 @@ export class LinkNavigation {
   }
 
   /**
+   * Opens a link as soon as the client is online.
+   * @param {string} query
+   */
+  follow(query) {
+    this.#pendingQuery = query;
+    this.render(this.#chat.state);
+  }
+
+  /**
    * Opens a link to a message of this room in the current tab.
    * @param {MouseEvent} event
    */
@@ -64,7 +73,6 @@ export class LinkNavigation {
     if (!isThisRoom || !isMessageLink(anchor.search)) return;
     event.preventDefault();
     anchor.closest('dialog')?.close();
-    this.#pendingQuery = anchor.search;
-    this.render(this.#chat.state);
+    this.follow(anchor.search);
   }
 }

@@ -5,6 +5,7 @@ import { keyOf } from './conversations.js';
 import { fold } from './irc.js';
 import { parseMessageLink } from './message-links.js';
 
+/** @import { MessageLink } from './message-links.js' */
 /** @import { Session } from './types.js' */
 /**
  * @typedef {object} Chat
@@ -45,7 +46,7 @@ export class LinkOpener {
     const link = parseMessageLink(query);
     if (!link) return this.#showProblem('The link is incomplete. Ask its sender to copy it again.');
     this.#isFindingConversation = true;
-    const problem = await (link.channel ? this.#openChannel(link.channel) : this.#openDirect(link.participants));
+    const problem = await this.#openConversation(link);
     this.#isFindingConversation = false;
     if (problem) return this.#showProblem(problem);
     const { buffers, active } = this.#session.state();
@@ -62,6 +63,16 @@ export class LinkOpener {
     if (isStillOpen && buffers.get(active)?.loading === 'latest') return;
     this.#pendingJump = null;
     if (isStillOpen) this.#chat.history.jumpTo(msgid);
+  }
+
+  /**
+   * @param {MessageLink} link
+   * @returns {Promise<string | undefined> | undefined} The problem, if there is one.
+   */
+  #openConversation({ channel, participants, peer }) {
+    if (channel) return this.#openChannel(channel);
+    if (!peer) return this.#openDirect(participants);
+    this.#chat.openDirect(peer);
   }
 
   /**

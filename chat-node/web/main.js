@@ -1,5 +1,5 @@
 // The page's entry point: creates the client and the views, and handles the login form. No other
-// module has side effects when it is loaded.
+// module of the page has side effects when it is loaded.
 
 import { AccountDialog } from './account-dialog.js';
 import { ChannelView } from './channel-view.js';
@@ -106,10 +106,17 @@ const tools = new MessageTools({
   openMenu: (key, anchor, part) => menu.open(key, anchor, part),
   leave: () => composer.focus(),
 });
-const notifications = new Notifications(findStorage('localStorage'), (key, msgid) => {
-  dialogs.closeAll();
-  actions.select(key);
-  if (msgid && chat.state.isScrolledBack) chat.history.jumpTo(msgid);
+const notifications = new Notifications(chat.session, findStorage('localStorage'), {
+  onChange: scheduleRender,
+  open: (key, msgid) => {
+    dialogs.closeAll();
+    actions.select(key);
+    if (msgid && chat.state.isScrolledBack) chat.history.jumpTo(msgid);
+  },
+  followLink: (query) => {
+    dialogs.closeAll();
+    navigate(() => links.follow(query));
+  },
 });
 const settings = new SettingsDialog(chat, notifications);
 const levels = new LevelDialog(chat);

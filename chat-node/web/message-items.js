@@ -8,7 +8,7 @@ import { isOwnMessage } from './notification-rule.js';
 
 /** @import { Item, Line, OutboxEntry, Outgoing, State } from './types.js' */
 
-const REPLACES_TAG = '+chatroom.dev/replaces';
+export const REPLACES_TAG = '+chatroom.dev/replaces';
 /**
  * Tag with the time of a corrected message's first version. It orders the correction relative to messages
  * from other shards.
@@ -85,6 +85,14 @@ export function clientTags({ kind, text, about, replaces, written }) {
   };
 }
 
+/**
+ * Returns the text of a CTCP ACTION, or null for any other text.
+ * @param {string} text
+ */
+export function actionText(text) {
+  return text.startsWith(ACTION) ? text.slice(ACTION.length, text.endsWith(CTCP) ? -1 : undefined) : null;
+}
+
 /** @param {string} kind The kind of an outbox entry. */
 export function isReaction(kind) {
   return kind === 'react' || kind === 'unreact';
@@ -106,7 +114,8 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
     if (about === '' || reaction.trim() === '' || byteLength(reaction) > MAX_REACTION_BYTES) return {};
     return { kind: 'reaction', about, text: reaction, removes: !('+draft/react' in tags) };
   }
-  const isAction = text.startsWith(ACTION);
+  const action = actionText(text);
+  const isAction = action !== null;
   if ((command !== 'PRIVMSG' && command !== 'NOTICE') || (text.startsWith(CTCP) && !isAction)) return {};
   const to = statusTarget(target, state.support);
   const channel = tags[INVITE_TAG] ?? '';
@@ -115,7 +124,7 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
     if (self) return { kind: 'invite', text: `You invited ${target} to ${channel}.` };
     return { kind: 'invite', channel, text: `${from} invites you to ${channel}.` };
   }
-  const body = isAction ? text.slice(ACTION.length, text.endsWith(CTCP) ? -1 : undefined) : text;
+  const body = action ?? text;
   return {
     kind: isAction ? 'action' : command === 'NOTICE' ? 'notice' : 'message',
     text: body,

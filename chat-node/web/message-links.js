@@ -1,8 +1,9 @@
 // Formats and parses links to messages: `?channel=ops&message=MSGID`, or `?between=ann,ben&message=MSGID` for a direct
-// conversation. The URL's fragment is not used, because it lists channels to join or create. Pure functions.
+// conversation. Notifications use `?with=ben&message=MSGID`, because a push does not contain the recipient's account.
+// The URL's fragment is not used, because it lists channels to join or create. Pure functions.
 
 /** @import { Buffer, Item, Shown, State } from './types.js' */
-/** @typedef {{ msgid: string, channel?: string, participants?: string[] }} MessageLink */
+/** @typedef {{ msgid: string, channel?: string, participants?: string[], peer?: string }} MessageLink */
 
 const CHANNEL_NAME = /^[^ ,\p{Cc}]{1,200}$/u;
 const USER_NAME = /^[^ ,:#\p{Cc}]{1,64}$/u;
@@ -62,6 +63,8 @@ export function parseMessageLink(query) {
   const participants = params.get('between')?.split(',') ?? [];
   if (!isMsgid(msgid)) return null;
   if (CHANNEL_NAME.test(channel)) return { msgid, channel: `#${channel}` };
+  const peer = params.get('with') ?? '';
+  if (USER_NAME.test(peer)) return { msgid, peer };
   const areValid = participants.length === 2 && participants.every((name) => USER_NAME.test(name));
   return areValid ? { msgid, participants } : null;
 }

@@ -7,7 +7,8 @@ import { byId, dialogById, fieldById, isComposing, onSubmit } from './elements.j
 import { visibleItems } from './excerpt.js';
 import { plainText } from './formatting.js';
 import { formatMessageLink } from './message-links.js';
-import { singleLinePreview, reactionLabel } from './message-parts.js';
+import { reactionLabel } from './message-parts.js';
+import { singleLinePreview } from './message-preview.js';
 import { findOwnReaction } from './reactions.js';
 
 /** @import { MessageActions } from './message-actions.js' */

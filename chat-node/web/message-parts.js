@@ -1,9 +1,7 @@
 // Creates the parts of a message's row: its quote, its reactions, and the button that expands it.
 
-import { isHook } from './authors.js';
 import { h, icon, tint } from './dom.js';
-import { withFileNames } from './file-links.js';
-import { displayedText } from './markup.js';
+import { singleLinePreview } from './message-preview.js';
 import { isLong } from './message-text.js';
 
 /** @import { Reaction, Shown } from './types.js' */
@@ -13,9 +11,6 @@ import { isLong } from './message-text.js';
  * @property {(key: string, text: string) => void} toggleReaction
  */
 
-const MAX_QUOTE_CHARACTERS = 200;
-/** Matches the URL in `label (URL)`, the form in which the server writes a hook's links. */
-const HOOK_LINK_TARGET = / \(https?:\/\/\S+\)/g;
 const MISSING_QUOTES = {
   deleted: 'Deleted message',
   ignored: 'Message of somebody you ignore',
@@ -67,17 +62,6 @@ export function quoteButton({ quote, about = '' }, actions) {
  */
 export function excerptOf(text, from) {
   return h('span', { class: 'quote-text', dir: 'auto' }, singleLinePreview(text, from));
-}
-
-/**
- * @param {string} text
- * @param {string} [from] The author.
- */
-export function singleLinePreview(text, from = '') {
-  const displayed = displayedText(text, from);
-  const summary = isHook(from) ? displayed.replace(HOOK_LINK_TARGET, '') : displayed;
-  const characters = [...withFileNames(summary).replace(/\s+/g, ' ').trim()];
-  return characters.slice(0, MAX_QUOTE_CHARACTERS).join('') + (characters.length > MAX_QUOTE_CHARACTERS ? '…' : '');
 }
 
 /**

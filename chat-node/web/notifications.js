@@ -1,17 +1,28 @@
 // Shows browser notifications and manages the permission for them.
 
+import { SERVER, keyOf } from './conversations.js';
+import { describeMessage } from './notification-content.js';
 import { NotificationTracker } from './notification-tracker.js';
-import { singleLinePreview } from './message-parts.js';
+import { PushSubscriber } from './push-subscriber.js';
+import { findConversation, WorkerNotifications } from './worker-notifications.js';
 
+/** @import { NotificationContent } from './notification-content.js' */
 /** @import { NotificationHandle } from './notification-tracker.js' */
-/** @import { Buffer, Shown, State } from './types.js' */
+/** @import { Buffer, Session, Shown, State } from './types.js' */
+/**
+ * @typedef {object} Page
+ * @property {() => void} onChange Schedules a call of `render`.
+ * @property {(key: string, msgid?: string) => void} open Opens the conversation of a message.
+ * @property {(query: string) => void} followLink Opens a message that may not be loaded.
+ */
 
 /** Storage key for the opt-out from notifications. The setting applies to every user of this browser. */
 const DISABLED_STORAGE_KEY = 'chatroom.notifications-off';
 
 export class Notifications {
   #storage;
-  #open;
+  #page;
+  #worker;
   #tracker = new NotificationTracker((key, buffer, item) => this.#show(key, buffer, item));
   /** @type {WeakSet<Notification>} Closed notifications, which a correction must not reopen. */
   #closed = new WeakSet();
@@ -19,18 +30,26 @@ export class Notifications {
   #isUnsupported = !canCreateNotifications();
 
   /**
+   * @param {Session} session
    * @param {Storage | null} device
-   * @param {(key: string, msgid?: string) => void} open Opens the conversation of a message.
+   * @param {Page} page
    */
-  constructor(device, open) {
+  constructor(session, device, page) {
     this.#storage = device;
-    this.#open = open;
+    this.#page = page;
+    this.#worker = new WorkerNotifications(page.onChange, (content) => this.#openTapped(session.state(), content));
+    this.push = new PushSubscriber(session, this.#worker, device, page.onChange);
   }
 
   /** @returns {'unsupported' | 'insecure' | 'denied' | 'unasked' | 'off' | 'on'} */
   get status() {
     if (!isSecureContext) return 'insecure';
-    if (this.#isUnsupported) return 'unsupported';
+    return this.#isUnsupported && !this.push.isAvailable ? 'unsupported' : this.#consent;
+  }
+
+  /** The user's choice, in the browser and in the settings. */
+  get #consent() {
+    if (!('Notification' in window)) return 'unasked';
     if (Notification.permission === 'denied') return 'denied';
     if (this.#isTurnedOff || this.#storage?.getItem(DISABLED_STORAGE_KEY)) return 'off';
     return Notification.permission === 'granted' ? 'on' : 'unasked';
@@ -49,11 +68,27 @@ export class Notifications {
       this.#isTurnedOff = !isOn;
     }
     if (this.status === 'unasked') await Notification.requestPermission();
+    this.#page.onChange();
+    await this.push.update(this.#consent);
   }
 
   /** @param {State} state */
   render(state) {
+    this.push.update(this.#consent);
     this.#tracker.update(state);
+    if (this.push.isAvailable) this.#worker.closeObsolete(state);
+  }
+
+  /**
+   * @param {State} state
+   * @param {NotificationContent} content
+   */
+  #openTapped(state, content) {
+    const buffer = findConversation(state, content);
+    const key = buffer?.kind === 'server' ? SERVER : keyOf(buffer?.name ?? content.conversation);
+    const isLinkValid = content.query !== '' && key === content.conversation;
+    if (isLinkValid) this.#page.followLink(content.query);
+    else if (buffer) this.#page.open(key, content.msgid);
   }
 
   /**
@@ -63,6 +98,8 @@ export class Notifications {
    * @returns {NotificationHandle | null}
    */
   #show(key, buffer, item) {
+    // The service worker has to know what a tab has shown, because the same message may be pushed too.
+    if (this.status === 'on' && this.push.isAvailable && this.#worker.isStarted) return this.#worker.show(buffer, item);
     let current = this.#create(key, buffer, item);
     if (!current) return null;
     return {
@@ -78,18 +115,17 @@ export class Notifications {
    * @param {Buffer} buffer
    * @param {Shown} item
    */
-  #create(key, { kind, name }, { from = '', text = '', msgid, versions, time, kind: itemKind }) {
+  #create(key, buffer, item) {
     if (this.status !== 'on') return null;
-    const body = singleLinePreview(itemKind === 'action' ? `${from} ${text}` : text, from);
+    const { title, body, msgid, id } = describeMessage(buffer, item);
     // A notification silently replaces one with the same tag: that of another tab, or of an earlier version.
-    const tag = versions?.[0] || msgid || `${from} ${time}`;
-    const title = kind === 'channel' ? `${from} in ${name}` : from;
+    const tag = msgid || id;
     try {
       const notification = new Notification(title, { body, tag, icon: 'icon.svg' });
       notification.addEventListener('close', () => this.#closed.add(notification));
       notification.addEventListener('click', () => {
         window.focus();
-        this.#open(key() ?? '', msgid);
+        this.#page.open(key() ?? '', item.msgid);
         notification.close();
       });
       return notification;

@@ -1,8 +1,9 @@
 // Sends read markers to the server, so that the account's other devices know what has been read.
 
 import { isInView, keyOf } from './conversations.js';
+import { VAPID } from './irc.js';
 import { isService } from './services.js';
-import { readTime } from './unread.js';
+import { readTime, unreadMessages } from './unread.js';
 
 /** @import { Buffer, Line, Session } from './types.js' */
 
@@ -10,6 +11,8 @@ import { readTime } from './unread.js';
  * Minimum interval between updates of read markers. Updates are batched because the room persists each one.
  */
 const MARK_READ_INTERVAL_MS = 3_000;
+/** Delay of a read marker that cancels a push. The server waits five seconds for it, from the time of the message. */
+const URGENT_MARK_READ_DELAY_MS = 500;
 
 export class ReadSync {
   #session;
@@ -21,6 +24,7 @@ export class ReadSync {
   #sent = new Map();
   /** @type {unknown} */
   #timer = null;
+  #isUrgent = false;
 
   /** @param {Session} session */
   constructor(session) {
@@ -42,7 +46,14 @@ export class ReadSync {
     const buffer = state.buffers.get(state.active);
     if (!buffer || !isInView(state, state.active)) return;
     if (buffer.kind === 'server' || !this.isKept || isService(buffer.name)) return;
-    if (this.#isAhead(buffer, buffer.readUpTo)) this.#schedule(this.#dirty, buffer);
+    if (!this.#isAhead(buffer, buffer.readUpTo)) return;
+    this.#schedule(this.#dirty, buffer);
+    if (this.#isUrgent || !(VAPID in state.support)) return;
+    if (unreadMessages(buffer, this.#reportedTime(buffer)).some(({ notifies }) => notifies)) {
+      this.#isUrgent = true;
+      this.#session.clearTimeout(this.#timer);
+      this.#timer = this.#session.setTimeout(() => this.flush(), URGENT_MARK_READ_DELAY_MS);
+    }
   }
 
   /**
@@ -73,6 +84,7 @@ export class ReadSync {
   flush() {
     this.#session.clearTimeout(this.#timer);
     this.#timer = null;
+    this.#isUrgent = false;
     if (!this.isKept) return;
     for (const [key, buffer] of this.#session.state().buffers) {
       const time = readTime(buffer);
@@ -92,8 +104,16 @@ export class ReadSync {
    * @param {Buffer} buffer
    * @param {number | null} time
    */
-  #isAhead({ id, toldUpTo }, time) {
-    return time !== null && time > Math.max(toldUpTo, this.#sent.get(id) ?? 0);
+  #isAhead(buffer, time) {
+    return time !== null && time > this.#reportedTime(buffer);
+  }
+
+  /**
+   * Returns the latest read marker that the server has, or has been sent.
+   * @param {Buffer} buffer
+   */
+  #reportedTime({ id, toldUpTo }) {
+    return Math.max(toldUpTo, this.#sent.get(id) ?? 0);
   }
 
   /**

@@ -71,6 +71,11 @@ export class SessionStore {
     return this.record.signInToken;
   }
 
+  /** The `staysAs` of the user who stays signed in on this browser, or null. */
+  get stayingId() {
+    return this.#device?.getItem(STAYING) ?? null;
+  }
+
   /** The nick with which the next tab would begin, if any. */
   get rememberedNick() {
     return this.#copy().nick ?? '';

@@ -1,8 +1,8 @@
 // The settings dialog: notifications, who may send direct messages, ignored users and notification levels.
 
 import { maskDisplayName } from './authors.js';
-import { h, reconcile, setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit, setError } from './elements.js';
+import { h, reconcile } from './dom.js';
+import { byId, dialogById, fieldById, onSubmit, setError, setStatus } from './elements.js';
 import { LEVEL_LABELS, levelOf } from './preferences.js';
 
 /** @import { Notifications } from './notifications.js' */
@@ -17,6 +17,26 @@ const NOTIFICATION_HINTS = {
   insecure: 'Browsers show notifications only from an address with https://.',
   unsupported: 'This browser cannot show notifications from this page. The title of the tab counts them.',
 };
+
+/** Hints about push notifications, by the status of the subscription. */
+const PUSH_HINTS = {
+  notOffered: '',
+  subscribed: 'Also while this page is closed.',
+  pending: 'Setting up push notifications…',
+  failed: 'Push notifications could not be set up.',
+  guest: 'Sign in to an account to be notified while the page is closed.',
+  notStaying: 'To be notified while the page is closed, sign in with “Stay signed in on this device”.',
+  needsHomeScreen: 'To get notifications on an iPhone or iPad, tap Share, then “Add to Home Screen”, and open the chat from there.',
+  unsupported: 'This browser does not support push notifications.',
+};
+
+/** @param {Notifications} notifications */
+function notificationHint({ status, push }) {
+  const hint = NOTIFICATION_HINTS[status];
+  if (status !== 'on' && status !== 'unsupported') return hint;
+  if (push.status === 'subscribed' || push.status === 'needsHomeScreen') return PUSH_HINTS[push.status];
+  return [hint, PUSH_HINTS[push.status], push.status === 'failed' && push.problem].filter(Boolean).join(' ');
+}
 
 export class SettingsDialog {
   #chat;
@@ -42,7 +62,8 @@ export class SettingsDialog {
     byId('notify').addEventListener('change', () => this.#setNotifications(fieldById('notify').checked));
     byId('notify-offer-on').addEventListener('click', async () => {
       await this.#setNotifications(true);
-      if (notifications.status === 'denied') this.open();
+      const hasFailed = notifications.status === 'denied' || notifications.push.status === 'failed';
+      if (hasFailed && !document.querySelector('dialog[open]')) this.open();
     });
     byId('notify-offer-off').addEventListener('click', () => this.#setNotifications(false));
     byId('registered-only').addEventListener('change', () => {
@@ -64,14 +85,15 @@ export class SettingsDialog {
   }
 
   render() {
-    const { status } = this.#notifications;
+    const { status, push } = this.#notifications;
     byId('notify-offer').hidden = status !== 'unasked';
     if (!this.#dialog.open) return;
     const { preferences, state } = this.#chat;
     const { registeredOnly, accepted, silenced, muted, levels = [] } = state.preferences;
     fieldById('notify').checked = status === 'on';
     fieldById('notify').disabled = !['on', 'off', 'unasked'].includes(status);
-    setText(byId('notify-hint'), NOTIFICATION_HINTS[status]);
+    const isProblem = status === 'on' && push.status === 'failed';
+    setStatus('notify-hint', notificationHint(this.#notifications), { isProblem });
     byId('guests-section').hidden = !preferences.isKeptByServer;
     byId('accept-section').hidden = !registeredOnly && accepted.length === 0;
     if (!this.#isChangePending) fieldById('registered-only').checked = registeredOnly;

@@ -1,5 +1,6 @@
 // Types of the client state, for the type-checked modules. `conversations.js` documents the fields of a `Buffer`.
 
+import type { NotificationContent } from './notification-content.js';
 import type { Level, Version } from './notification-rule.js';
 
 /**
@@ -218,6 +219,12 @@ export interface OutboxEntry extends Outgoing {
   reason?: string;
 }
 
+/** A message from a tab to the service worker. */
+export type WorkerRequest = { type: 'show'; content: NotificationContent } | { type: 'close'; id: string } | { type: 'clear' };
+
+/** A message from the service worker to a tab. */
+export type WorkerEvent = { type: 'changed' } | { type: 'tapped'; content: NotificationContent };
+
 export type Answer = (refusal: Refusal | null, batch?: Batch) => void;
 
 /** The interface that `ChatClient` provides to the modules that send commands. */
@@ -240,7 +247,9 @@ export interface Session {
   query(message: Message, results: string[]): Promise<Line | null>;
   /** Adds a row of the kind `info` or `error` to the open conversation. */
   note(kind: string, text: string): void;
-  store: { record: Record<string, any>; update(changes: object): void };
+  store: { record: Record<string, any>; stayingId: string | null; update(changes: object): void };
+  /** Returns a number that increases with each new session and each new sign-in token. */
+  signInRevision(): number;
   now(): number;
   setTimeout(callback: () => void, delay: number): unknown;
   clearTimeout(timer: unknown): void;

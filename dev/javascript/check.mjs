@@ -49,6 +49,8 @@ const exempt = lines.filter((line) => line !== '' && !line.startsWith('#'));
 const all = listScripts(root, '');
 const files = all.filter((file) => !exempt.includes(file));
 const forBrowser = files.filter(isForBrowser);
+const workers = forBrowser.filter((file) => path.basename(file) === 'service-worker.js');
+const forPage = forBrowser.filter((file) => !workers.includes(file));
 const forNode = files.filter((file) => !isForBrowser(file));
 const toolsForNode = forNode.filter((file) => !isTest(file));
 
@@ -56,7 +58,8 @@ const problems = [
   ...exempt.filter((file) => !all.includes(file)).map((file) => `${EXEMPT}: ${file} does not exist. Remove its line.`),
   ...(await lint(root, forBrowser, 'browser')),
   ...(await lint(root, forNode, 'node')),
-  ...checkTypes(root, forBrowser, 'browser', exempt),
+  ...checkTypes(root, forPage, 'browser', exempt),
+  ...checkTypes(root, workers, 'worker', exempt),
   ...checkTypes(root, toolsForNode, 'node', exempt),
 ];
 for (const problem of problems) console.error(problem);

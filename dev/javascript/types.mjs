@@ -22,6 +22,7 @@ const OPTIONS = {
 
 const RUNTIMES = {
   browser: { lib: ['lib.es2023.d.ts', 'lib.dom.d.ts', 'lib.dom.iterable.d.ts'], types: [] },
+  worker: { lib: ['lib.es2023.d.ts', 'lib.webworker.d.ts', 'lib.webworker.iterable.d.ts'], types: [] },
   node: { lib: ['lib.es2023.d.ts'], types: ['node'] },
 };
 
@@ -33,7 +34,7 @@ const MODULE_NOT_FOUND = 2307;
  * because the types that TypeScript would infer for them reject correct calls.
  * @param {string} root
  * @param {string[]} files Relative to the root.
- * @param {'browser' | 'node'} runtime
+ * @param {keyof typeof RUNTIMES} runtime
  * @param {string[]} exempt Relative to the root.
  * @returns {string[]}
  */

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 
 import { encodeFileName, formatSize } from '../file-labels.js';
 import { commentOf, findFileLinks, formatFileLink, parseFileLink, previewSize } from '../file-links.js';
-import { singleLinePreview } from '../message-parts.js';
+import { singleLinePreview } from '../message-preview.js';
 
 const ID = 'a'.repeat(32);
 const url = (name, id = ID) => `https://chat.example/files/${id}/${name}`;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 import { parseMessage } from '../markup.js';
-import { singleLinePreview } from '../message-parts.js';
+import { singleLinePreview } from '../message-preview.js';
 import { isLong } from '../message-text.js';
 
 /** Describes what is displayed, with `{attributes|text}` for each styled or linked span. */

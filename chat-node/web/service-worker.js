@@ -1,0 +1,75 @@
+// The service worker's entry point. It shows notifications for pushes and for tabs, and opens the message of a tapped
+// notification. It handles no requests and caches nothing.
+
+import { describePush } from './notification-content.js';
+import * as history from './notification-history.js';
+import { NotificationPresenter } from './notification-presenter.js';
+
+/** @import { NotificationContent } from './notification-content.js' */
+/** @import { WorkerEvent, WorkerRequest } from './types.js' */
+
+/** Safari revokes a subscription after three pushes without a notification. Other browsers have a budget for them. */
+const MUST_SHOW_EVERY_PUSH = /AppleWebKit/.test(navigator.userAgent) && !/Chrome\//.test(navigator.userAgent);
+
+const worker = /** @type {ServiceWorkerGlobalScope} */ (/** @type {unknown} */ (self));
+const presenter = new NotificationPresenter(worker.registration, history);
+let queue = Promise.resolve();
+
+worker.addEventListener('install', () => worker.skipWaiting());
+worker.addEventListener('push', (event) => {
+  const content = describePush(event.data?.text() ?? '');
+  event.waitUntil(enqueue(() => handlePush(content)));
+});
+worker.addEventListener('message', (event) => event.waitUntil(enqueue(() => handleRequest(event.data))));
+worker.addEventListener('notificationclick', (event) => {
+  event.notification.close();
+  event.waitUntil(openMessage(event.notification.data));
+});
+
+/**
+ * Runs changes to the notifications one at a time, because a push and several tabs may report the same message.
+ * @param {() => Promise<void>} change
+ */
+function enqueue(change) {
+  queue = queue
+    .then(change)
+    .then(async () => (await findTabs()).forEach((tab) => post(tab, { type: 'changed' })))
+    .catch((error) => console.error('Cannot update the notifications:', error));
+  return queue;
+}
+
+/** @param {NotificationContent | null} content */
+async function handlePush(content) {
+  const isShown = content !== null && (await presenter.show(content));
+  if (!isShown && MUST_SHOW_EVERY_PUSH) await presenter.showPlaceholder(content?.conversation);
+}
+
+/** @param {WorkerRequest} request */
+async function handleRequest(request) {
+  if (request.type === 'show') await presenter.show(request.content);
+  else if (request.type === 'close') await presenter.close(request.id);
+  else if (request.type === 'clear') await presenter.clear();
+}
+
+/** @param {NotificationContent | null} content */
+async function openMessage(content) {
+  const [tab] = await findTabs();
+  const openTab = () => worker.clients.openWindow(worker.registration.scope + (content?.query ?? ''));
+  if (!tab) return openTab();
+  if (content) post(tab, { type: 'tapped', content });
+  return tab.focus().catch(openTab);
+}
+
+/** Returns the tabs of the web client, most recently focused first. Other tabs of the origin show uploaded files. */
+async function findTabs() {
+  const tabs = await worker.clients.matchAll({ type: 'window', includeUncontrolled: true });
+  return tabs.filter(({ url }) => new URL(url).pathname === new URL(worker.registration.scope).pathname);
+}
+
+/**
+ * @param {Client} tab
+ * @param {WorkerEvent} event
+ */
+function post(tab, event) {
+  tab.postMessage(event);
+}

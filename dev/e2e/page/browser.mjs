@@ -93,8 +93,12 @@ export class Browser {
     return bounded(`the browser answers ${method}`, answer).finally(() => this.#waiting.delete(id));
   }
 
-  /** Opens a page in a browser context of its own, which shares no storage with other pages. */
-  async open(display = {}) {
+  /**
+   * Opens a page in a browser context of its own, which shares no storage with other pages. Such a page cannot be
+   * installed, so `isIncognito: false` selects the browser's default context instead.
+   */
+  async open({ isIncognito = true, ...display } = {}) {
+    if (!isIncognito) return this.#openIn(undefined, display);
     const { browserContextId } = await this.send('Target.createBrowserContext');
     return this.#openIn(browserContextId, display, () =>
       this.send('Target.disposeBrowserContext', { browserContextId }),
@@ -103,7 +107,17 @@ export class Browser {
 
   /** Opens another tab of the browser that has this page. */
   openBeside(page, display = {}) {
-    return this.#openIn(this.#contexts.get(page), display, async () => {});
+    return this.#openIn(this.#contexts.get(page), display);
+  }
+
+  /** Attaches to a service worker. The result supports `ask`, `complaints` and `close`. */
+  async attachToWorker(targetId) {
+    const { sessionId } = await this.send('Target.attachToTarget', { targetId, flatten: true });
+    const call = (method, params) => this.send(method, params, sessionId);
+    const worker = new Page(call, () => this.send('Target.detachFromTarget', { sessionId }));
+    this.#pages.set(sessionId, worker);
+    await call('Runtime.enable');
+    return worker;
   }
 
   async #openIn(browserContextId, display, dispose) {
@@ -117,7 +131,7 @@ export class Browser {
       method.startsWith('Browser.')
         ? this.send(method, { browserContextId, ...params })
         : this.send(method, params, sessionId);
-    const page = new Page(call, dispose);
+    const page = new Page(call, dispose ?? (() => this.send('Target.closeTarget', { targetId })));
     this.#contexts.set(page, browserContextId);
     this.#pages.set(sessionId, page);
     await page.prepare(display);

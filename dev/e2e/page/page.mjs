@@ -59,16 +59,21 @@ export class Page {
     this.#tolerated.push(pattern);
   }
 
-  /** Resolves to the parameters of the next DevTools event with this name. */
-  nextEvent(method) {
-    return bounded(`the browser reports ${method}`, new Promise((resolve) => this.#listen(method, resolve)));
+  /** Resolves to the parameters of the next DevTools event with this name that satisfies `matches`. */
+  nextEvent(method, matches = () => true) {
+    const event = new Promise((resolve) => {
+      const check = (params) => (matches(params) ? resolve(params) : this.#listen(method, check));
+      this.#listen(method, check);
+    });
+    return bounded(`the browser reports ${method}`, event);
   }
 
   hear(method, params) {
     const complaint = readComplaint(method, params);
     if (complaint && !this.#tolerated.some((pattern) => pattern.test(complaint))) this.complaints.push(complaint);
-    this.#listeners.get(method)?.forEach((tell) => tell(params));
+    const listeners = this.#listeners.get(method) ?? [];
     this.#listeners.delete(method);
+    for (const listener of listeners) listener(params);
   }
 
   /** Runs a function in the page and returns its result. Arguments and result must be JSON values. */

@@ -45,6 +45,13 @@ export class World {
     return person;
   }
 
+  /** Attaches to a service worker, whose errors then count like those of a page. */
+  async attachToWorker(targetId) {
+    const page = await this.#browser.attachToWorker(targetId);
+    this.#people.push(new Person(page, 'service-worker'));
+    return page;
+  }
+
   /** A user who has joined a channel through the page. */
   async joined(nick, channel, display = {}) {
     const person = await this.person(nick, display);

@@ -31,6 +31,7 @@ import * as peace from './peace.mjs';
 import * as phone from './phone.mjs';
 import * as policy from './policy.mjs';
 import * as proxy from './proxy.mjs';
+import * as push from './push.mjs';
 import * as receipts from './receipts.mjs';
 import * as refusals from './refusals.mjs';
 import * as reload from './reload.mjs';
@@ -77,6 +78,7 @@ export const scenarios = [
   workingDay.phone,
   workingDay.keyboard,
   calls,
+  push,
   attention,
   corrections,
   overnight,

@@ -2518,6 +2518,92 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
+              push:
+                description: >-
+                  Push notifications, which reach users whose browser tab or app is closed.
+                  Requires feature level 6.
+                properties:
+                  allowedHosts:
+                    description: |-
+                      Push services to allow in addition to those of the major browsers. An entry is a host name, `*.DOMAIN` or
+                      an IP address, optionally followed by `:PORT`. The default port is 443.
+                    items:
+                      maxLength: 261
+                      type: string
+                    maxItems: 32
+                    type: array
+                  allowedNetworks:
+                    description: |-
+                      CIDRs of private networks, such as 10.2.0.0/16, to which the names of push services may resolve. Other
+                      private, loopback and link-local addresses are rejected.
+                    items:
+                      maxLength: 64
+                      type: string
+                    maxItems: 32
+                    type: array
+                  caFrom:
+                    description: >-
+                      Source of CA certificates that are trusted for push services, in addition to
+                      the public CAs.
+                    properties:
+                      configMapKeyRef:
+                        description: Selects a key of a ConfigMap in the room's namespace.
+                        properties:
+                          key:
+                            description: Key to select.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                '-', '_' and '.'
+                              rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                          name:
+                            description: Name of the Secret or ConfigMap.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      secretKeyRef:
+                        description: Selects a key of a Secret in the room's namespace.
+                        properties:
+                          key:
+                            description: Key to select.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                '-', '_' and '.'
+                              rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                          name:
+                            description: Name of the Secret or ConfigMap.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of secretKeyRef and configMapKeyRef
+                      rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
+                  contact:
+                    description: |-
+                      E-mail address or `https://` URL at which the operators of push services can contact you. Apple's service
+                      rejects pushes without a real one.
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                required:
+                - contact
+                type: object
               replicas:
                 description: |-
                   Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers.
@@ -3026,7 +3112,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r283136bb:
+                  re87c1993:
                     default: true
                     description: Always true.
                     type: boolean

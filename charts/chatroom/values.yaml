@@ -88,6 +88,11 @@ files: null
   # maxAccountSize: 1Gi
   # maxTotalSize: 10Gi
 
+# Push notifications to closed tabs and phones.
+push: null
+  # contact: ops@example.org              # your real address, for the operators of push services
+  # allowedHosts: [ntfy.example.org]      # in addition to the push services of the major browsers
+
 listeners: {}
   # irc: {enabled: true, port: 6667}
   # web: {enabled: true, port: 8080}

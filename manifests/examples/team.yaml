@@ -1,7 +1,8 @@
 # The recommended room for a team: three nodes, accounts, channels that last, a year of history, file uploads,
-# nightly backups, and a webhook for alerts. Run it on a different cluster than the one whose alerts it receives.
+# push notifications, nightly backups, and a webhook for alerts. Run it on a different cluster than the one whose
+# alerts it receives.
 #
-# Set your own buckets and region at the end of this file. Put the credentials for backups into the variables
+# Set your own buckets, region and contact at the end of this file. Put the credentials for backups into the variables
 # AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and separate credentials for files into FILES_ACCESS_KEY_ID and
 # FILES_SECRET_ACCESS_KEY. Then create the Secrets and the room:
 #
@@ -59,6 +60,8 @@ spec:
     # Links to files start with this URL. Set it to the room's public address when you expose the room.
     publicUrl: http://localhost:8080
     s3: {bucket: chat-files, region: eu-central-1, secretName: team-files}
+  push:                             # notifies phones and closed tabs: see docs/push.md
+    contact: ops@example.org        # set your own address, which push services use to report problems
   backup:
     schedule: "0 3 * * *"
     keep: 14

@@ -1,8 +1,9 @@
 //! Second stage of a reconcile: converts the spec and the observed state into a typed [`Room`], or into
 //! errors that the user must fix. Performs no I/O.
 //!
-//! `listeners.rs`, `chat.rs`, `hooks.rs`, `files.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs` each
-//! validate a part of the spec. `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes
+//! `listeners.rs`, `chat.rs`, `hooks.rs`, `files.rs`, `push.rs`, `autoscaling.rs`, `backup.rs` and
+//! `pod_template.rs` each validate a part of the spec.
+//! `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes
 //! of a different version, and `restarts.rs` decides whether a change restarts the nodes.
 
 mod autoscaling;
@@ -13,6 +14,7 @@ mod hooks;
 mod listeners;
 mod node_config;
 mod pod_template;
+mod push;
 mod restarts;
 mod version_skew;
 
@@ -118,6 +120,8 @@ pub struct Room {
     /// Name of the Secret with the hooks' tokens, which may not exist. Only the nodes read it.
     pub hooks_secret: String,
     pub file_storage: Option<FileStorage>,
+    /// The source of additional CA certificates for push services.
+    pub push_ca: Option<api::CaSource>,
     pub identity_provider: Option<api::IdentityProvider>,
     pub service: api::Service,
     pub network_policy: api::NetworkPolicy,
@@ -376,6 +380,7 @@ pub fn validate(
         pod_template: template,
         chat,
         files,
+        push,
         listeners,
         service,
         network_policy,
@@ -430,6 +435,7 @@ pub fn validate(
         identity: identity.to_owned(),
         hooks_secret: chat.hooks_secret(&name),
         file_storage: FileStorage::from_spec(files.as_ref(), observed),
+        push_ca: push.as_ref().and_then(|push| push.ca_from.clone()),
         name,
         namespace,
         generation,

@@ -7,8 +7,8 @@
 //!
 //! `spec.rs` defines the top level of the spec, with one file per section: `mode.rs`, `node.rs` with
 //! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` with `log_archive.rs`,
-//! `files.rs` and `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs` defines
-//! ChatExperiment. `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
+//! `files.rs`, `push.rs` and `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs`
+//! defines ChatExperiment. `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
 //! `crd_revision.rs` the detection of outdated CRDs.
 
 mod autoscaling;
@@ -27,6 +27,7 @@ mod mode;
 mod network;
 mod node;
 mod pod_template;
+mod push;
 mod resources;
 mod s3_rules;
 mod shared_schemas;
@@ -68,6 +69,7 @@ pub use network::{
 };
 pub use node::{ImagePullPolicy, Node};
 pub use pod_template::{PodMetadata, PodTemplate};
+pub use push::Push;
 pub use resources::Resources;
 pub use shared_schemas::DurationText;
 pub use spec::{ChatRoom, ChatRoomSpec};

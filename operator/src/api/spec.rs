@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Autoscaling, Backup, Chat, ChatRoomStatus, Files, Listeners, Mode, NetworkPolicy, Node, PodTemplate,
-    Restore, Service,
+    Push, Restore, Service,
 };
 
 /// Desired state of the chat service.
@@ -65,6 +65,10 @@ pub struct ChatRoomSpec {
     /// condition reports the state of the storage. Requires feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Files>,
+
+    /// Push notifications, which reach users whose browser tab or app is closed. Requires feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push: Option<Push>,
 
     /// Ports that clients connect to. At least one must be enabled.
     #[serde(default)]

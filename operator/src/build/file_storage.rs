@@ -8,7 +8,7 @@ use super::{
 };
 use crate::validate::{FileStorage, Room};
 
-/// Mount path of the volume with the files. It has the prefix that `spec.podTemplate` cannot use.
+/// Mount path of the volume with the files. Its prefix is reserved, so `spec.podTemplate` cannot mount there.
 pub(crate) const FILES_DIRECTORY: &str = "/etc/chat-files";
 /// Mount path of the Secret with the bucket's credentials.
 pub(crate) const CREDENTIALS_DIRECTORY: &str = "/etc/chat-files-credentials";
@@ -61,11 +61,7 @@ pub(super) fn mounted_volumes(room: &Room) -> Vec<MountedVolume> {
                 MountedVolume::read_only(volumes::secret(CREDENTIALS_VOLUME, secret), CREDENTIALS_DIRECTORY)
             });
             let ca_bundle = bucket.ca_from.iter().map(|source| ca_bundle_file(source, CA_VOLUME, CA_FILE));
-            let make_optional = |MountedVolume { volume, mount }| MountedVolume {
-                volume: volume.map(volumes::optional),
-                mount,
-            };
-            credentials.chain(ca_bundle).map(make_optional).collect()
+            credentials.chain(ca_bundle).map(MountedVolume::optional).collect()
         }
     }
 }

@@ -69,6 +69,8 @@ pub const WEB_TLS_DIRECTORY: &str = "/etc/chat-webs";
 /// Mount path of the Secret that contains the user accounts defined by the room's administrators.
 pub const ACCOUNTS_DIRECTORY: &str = "/etc/chat-accounts";
 
+/// Path of the CA bundle used to verify the certificates of push services.
+pub(crate) const PUSH_CA_FILE: &str = "/etc/chat-push-ca/ca.crt";
 /// Mount path of the Secret that contains the tokens of the room's hooks, with one file per hook.
 pub const HOOK_TOKENS_DIRECTORY: &str = "/etc/chat-hooks";
 

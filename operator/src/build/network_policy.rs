@@ -2,14 +2,20 @@
 //!
 //! The client ports are open to everyone. Only the operator and backup pods may connect to the admin and
 //! control ports. Egress is limited to DNS, and to the store or the node's peers. An external store, an
-//! identity provider or an S3 server for files can be anywhere, so each allows all TCP egress.
+//! identity provider or an S3 server for files can be anywhere, so each allows all TCP egress. Push
+//! notifications allow HTTPS to public addresses.
 //!
 //! Probes come from the Kubernetes node itself, which every policy engine allows.
 
-use contract::ports;
+use std::collections::BTreeSet;
+
+use contract::{
+    ports,
+    push::{self, Authority, Push},
+};
 use k8s_openapi::{
     api::networking::v1::{
-        NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
+        IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
         NetworkPolicyPort, NetworkPolicySpec,
     },
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
@@ -90,7 +96,30 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
     let uses_other_servers =
         room.identity_provider.is_some() || matches!(room.file_storage, Some(FileStorage::S3(_)));
     let built_in = [to_name_servers(), to_log].into_iter().chain(uses_other_servers.then(to_any_tcp_port));
-    built_in.chain(room.network_policy.egress.iter().cloned()).collect()
+    let to_push = room.config.push.as_ref().map(to_push_services);
+    built_in.chain(to_push).chain(room.network_policy.egress.iter().cloned()).collect()
+}
+
+/// Returns the egress to push services. A NetworkPolicy cannot match host names, so the nodes enforce those.
+fn to_push_services(config: &Push) -> NetworkPolicyEgressRule {
+    let hosts: Vec<_> =
+        config.allowed_hosts.iter().filter_map(|host| Authority::parse_pattern(host)).collect();
+    let has_private_host =
+        hosts.iter().filter_map(Authority::address).any(|address| !config.allows_address(address));
+    // A private address may be that of a Service, whose pods have other addresses and ports.
+    if has_private_host || !config.allowed_networks.is_empty() {
+        return to_any_tcp_port();
+    }
+    let non_public = push::NON_PUBLIC_IPV4.iter().map(ToString::to_string).collect();
+    let blocks = [
+        IPBlock { cidr: "0.0.0.0/0".into(), except: Some(non_public) },
+        IPBlock { cidr: push::GLOBAL_IPV6.to_string(), except: None },
+        IPBlock { cidr: push::NAT64.to_string(), except: None },
+    ];
+    let peers =
+        blocks.map(|block| NetworkPolicyPeer { ip_block: Some(block), ..NetworkPolicyPeer::default() });
+    let ports: BTreeSet<_> = hosts.iter().map(|host| host.port).chain([push::HTTPS_PORT]).collect();
+    NetworkPolicyEgressRule { to: Some(peers.into()), ports: Some(ports.into_iter().map(tcp).collect()) }
 }
 
 pub(crate) fn to_name_servers() -> NetworkPolicyEgressRule {

@@ -15,8 +15,9 @@ use k8s_openapi::{
 
 use super::{
     ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, HOOK_TOKENS_DIRECTORY,
-    IDENTITY_PROVIDER_CA_FILE, IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE,
-    STORE_URL_FILE, WEB_TLS_DIRECTORY, env, file_storage, metadata, pod_overrides, security, store, volumes,
+    IDENTITY_PROVIDER_CA_FILE, IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, PUSH_CA_FILE, STORE_CA_FILE,
+    STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEB_TLS_DIRECTORY, env, file_storage, metadata, pod_overrides,
+    security, store, volumes,
 };
 use crate::{
     api::{CaSource, KeyRef},
@@ -46,13 +47,14 @@ const WEBS_VOLUME: &str = "webs";
 const ACCOUNTS_VOLUME: &str = "managed-accounts";
 const CLIENT_SECRET_VOLUME: &str = "identity-provider-secret";
 const IDENTITY_PROVIDER_CA_VOLUME: &str = "identity-provider-ca";
+const PUSH_CA_VOLUME: &str = "chat-push-ca";
 const HOOK_TOKENS_VOLUME: &str = "chat-hook-tokens";
 /// Names of the volumes that mount user-provided Secrets without which a pod cannot start.
 pub const USER_SECRET_VOLUMES: [&str; 5] =
     [IRCS_VOLUME, WEBS_VOLUME, ACCOUNTS_VOLUME, CLIENT_SECRET_VOLUME, STORE_CREDENTIALS_VOLUME];
 
 /// Names of all volumes that the operator may add to the pods of the chat nodes and the managed store.
-pub const RESERVED_VOLUME_NAMES: [&str; 17] = [
+pub const RESERVED_VOLUME_NAMES: [&str; 18] = [
     CONFIG_VOLUME,
     STORE_URL_VOLUME,
     STORE_CA_VOLUME,
@@ -68,6 +70,7 @@ pub const RESERVED_VOLUME_NAMES: [&str; 17] = [
     file_storage::FILES_VOLUME,
     file_storage::CREDENTIALS_VOLUME,
     file_storage::CA_VOLUME,
+    PUSH_CA_VOLUME,
     names::DATA_VOLUME,
     store::AUTH_VOLUME,
 ];
@@ -80,6 +83,11 @@ pub(super) struct MountedVolume {
 }
 
 impl MountedVolume {
+    /// Lets the pod start even if the volume's Secret or ConfigMap does not exist.
+    pub(super) fn optional(self) -> Self {
+        Self { volume: self.volume.map(volumes::optional), ..self }
+    }
+
     pub(super) fn read_only(volume: Volume, directory: &str) -> Self {
         let mount = volumes::read_only(&volume.name, directory);
         Self { volume: Some(volume), mount }
@@ -108,6 +116,10 @@ fn base_template(room: &Room) -> PodTemplateSpec {
         account_volumes(room),
         vec![hook_tokens_volume(room)],
         file_storage::mounted_volumes(room),
+        room.push_ca
+            .iter()
+            .map(|source| ca_bundle_file(source, PUSH_CA_VOLUME, PUSH_CA_FILE).optional())
+            .collect(),
     ];
     let (sources, mounts) = split_volumes(mounted.into_iter().flatten());
     PodTemplateSpec {

@@ -5,7 +5,7 @@ use contract::{
     config::NodeConfig,
     deletion::DEFAULT_GRACE_PERIOD,
     feature_level::{
-        ACCOUNTS, FILES, GRACE_PERIOD, HISTORY_SHARES, HOOKS, KEPT_CHANNELS, RESTRICTED_BROADCASTS,
+        ACCOUNTS, FILES, GRACE_PERIOD, HISTORY_SHARES, HOOKS, KEPT_CHANNELS, PUSH, RESTRICTED_BROADCASTS,
     },
 };
 
@@ -82,7 +82,7 @@ fn raise_level_advice(level: u16) -> String {
 
 /// Returns the configured spec fields that need a minimum feature level, each with that level.
 fn configured_fields(config: &NodeConfig) -> impl Iterator<Item = (&'static str, u16)> {
-    let NodeConfig { accounts, chat, hooks, files, .. } = config;
+    let NodeConfig { accounts, chat, hooks, files, push, .. } = config;
     let channels = || chat.channels.iter();
     // A room without shares behaves as if the share were 100%.
     let limits_share = chat.history.max_share_percent.is_some_and(|percent| percent < 100);
@@ -99,6 +99,7 @@ fn configured_fields(config: &NodeConfig) -> impl Iterator<Item = (&'static str,
         ("spec.chat.history.maxSharePercent", HISTORY_SHARES, limits_share),
         ("spec.chat.hooks", HOOKS, !hooks.is_empty()),
         ("spec.files", FILES, files.is_some()),
+        ("spec.push", PUSH, push.is_some()),
         ("spec.chat.keepChannels", KEPT_CHANNELS, chat.keep_channels),
         ("the mode H in spec.chat.channels[].modes", RESTRICTED_BROADCASTS, restricts_broadcasts),
     ]

@@ -30,7 +30,7 @@ impl FileStorage {
         let Some(volume) = &files.volume else { return files.s3.clone().map(Self::S3) };
         let should_mount = match observed.file_claim? {
             FileClaim::Missing => false,
-            // Only its pods protect a deleted PVC, so a rollout that unmounts it would destroy the files.
+            // Kubernetes retains a deleted PVC only while a pod mounts it, so keep it mounted.
             FileClaim::Terminating => observed.pods_with_claim(&volume.claim_name).next().is_some(),
             FileClaim::Unbound | FileClaim::Bound { .. } => true,
         };
@@ -138,7 +138,11 @@ fn check_separation_from_backups(
                 errors.add(field, shared_with_backups(kind, name, other_field));
             }
         }
-        let is_same_bucket = files.bucket == backups.bucket && files.endpoint == backups.endpoint;
+        let server = |endpoint: &Option<String>| {
+            endpoint.as_ref().map(|url| url.trim_end_matches('/').to_ascii_lowercase())
+        };
+        let is_same_bucket =
+            files.bucket == backups.bucket && server(&files.endpoint) == server(&backups.endpoint);
         let backup_prefix = path_segments(backups.prefix.as_deref().unwrap_or_default());
         if is_same_bucket && backup_prefix.starts_with(&path_segments(&files.prefix)) {
             let problem = format!("contains the backups in {other_field}: use a separate prefix for files");

@@ -19,17 +19,7 @@ pub(super) fn node_listeners(
 ) -> config::Listeners {
     let any = |port| std::net::SocketAddr::from(([0, 0, 0, 0], port));
     let file = |directory: &str, name: &str| std::path::Path::new(directory).join(name);
-    let mut trusted_proxies = Vec::new();
-    for network in &listeners.trusted_proxies {
-        if let Ok(parsed) = network.parse() {
-            trusted_proxies.push(parsed);
-        } else {
-            let problem = format!(
-                "{network} is not a valid CIDR: use a value such as 10.0.0.0/8, or 192.0.2.1/32 for a single address"
-            );
-            errors.add("spec.listeners.trustedProxies", problem);
-        }
-    }
+    let trusted_proxies = parse_networks("spec.listeners.trustedProxies", &listeners.trusted_proxies, errors);
     config::Listeners {
         irc: listeners.irc.enabled.then(|| TcpListener { address: any(ports::IRC) }),
         ircs: listeners.ircs.as_ref().map(|ircs| config::SecureTcpListener {
@@ -74,6 +64,26 @@ pub(super) fn node_listeners(
             api::Mode::Stateless(_) => None,
         },
     }
+}
+
+/// Parses a list of CIDRs, and reports the invalid ones as errors of `field`.
+pub(super) fn parse_networks<Network: std::str::FromStr>(
+    field: &'static str,
+    texts: &[String],
+    errors: &mut ValidationErrors,
+) -> Vec<Network> {
+    let mut networks = Vec::new();
+    for text in texts {
+        if let Ok(network) = text.parse() {
+            networks.push(network);
+        } else {
+            let problem = format!(
+                "{text} is not a valid CIDR: use a value such as 10.0.0.0/8, or 192.0.2.1/32 for a single address"
+            );
+            errors.add(field, problem);
+        }
+    }
+    networks
 }
 
 /// Converts origins to lowercase, which is how browsers send them.

@@ -10,6 +10,7 @@ use super::{
     chat::{accounts_config, chat_settings, check_sign_in_rules},
     hooks::hooks_config,
     listeners::node_listeners,
+    push::push_config,
 };
 use crate::{
     api,
@@ -48,7 +49,7 @@ pub(super) fn node_config(
         hooks: hooks_config(spec, errors),
         // The caller sets this section, which depends on more than the spec.
         files: None,
-        push: None,
+        push: spec.push.as_ref().map(|push| push_config(push, errors)),
         feature_level: node.feature_level.or(defaults.feature_level),
         resume_window: errors.parse_bounded_duration(
             "spec.node.resumeWindow",

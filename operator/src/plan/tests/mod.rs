@@ -10,6 +10,7 @@ mod history;
 mod hooks;
 mod log_archive;
 mod node_tls;
+mod push;
 mod restart;
 mod retention;
 mod settings;

@@ -31,7 +31,7 @@ use crate::{
 const MIB: usize = 1 << 20;
 /// The rooms' `publicUrl`. The tests replace it with a node's address before they send a request.
 const PUBLIC_URL: &str = "https://chat.test";
-const PASSWORD: &str = "correct-horse";
+pub(crate) const PASSWORD: &str = "correct-horse";
 const CAPABILITIES: &str = "message-tags echo-message draft/message-redaction";
 /// The setting for frequent cleanups. Tests apply it only after they have shared their files, because sharing
 /// can take longer than the interval on a busy host.
@@ -78,15 +78,15 @@ fn files_status(node: &Node) -> FilesStatus {
 }
 
 /// A room of one node, with the account `ann`.
-struct Standalone {
-    node: Node,
+pub(crate) struct Standalone {
+    pub(crate) node: Node,
     data: PathBuf,
     directory: TempDir,
 }
 
 impl Standalone {
     /// Starts the room, and returns it with Ann's client.
-    fn start(yaml: &str) -> (Self, Client) {
+    pub(crate) fn start(yaml: &str) -> (Self, Client) {
         Self::spawn(isolated_node_command(), yaml)
     }
 
@@ -99,7 +99,7 @@ impl Standalone {
         (Self { node, data, directory }, ann)
     }
 
-    fn reload(&self, yaml: &str) {
+    pub(crate) fn reload(&self, yaml: &str) {
         let count_reloads = || self.node.log_output().matches("reloaded the changed configuration").count();
         let earlier_reloads = count_reloads();
         fixtures::replace_file(config_file(&self.data), &format!("{NO_RATE_LIMIT}{yaml}"));
@@ -107,7 +107,7 @@ impl Standalone {
     }
 
     /// Kills the node, and starts it with the configuration `yaml`.
-    fn restart(self, yaml: &str) -> Self {
+    pub(crate) fn restart(self, yaml: &str) -> Self {
         self.node.kill();
         Self { node: start_node(&self.data, yaml), ..self }
     }
@@ -128,7 +128,7 @@ fn list_directory(directory: impl AsRef<Path>) -> Vec<String> {
 }
 
 /// Registers an account, and returns its client, which has joined `#lounge`.
-fn create_account(node: &Node, name: &str) -> Client {
+pub(crate) fn create_account(node: &Node, name: &str) -> Client {
     let mut client = Client::tcp(node).register(name, CAPABILITIES);
     client.send(&format!("REGISTER * * {PASSWORD}"));
     client.wait("REGISTER SUCCESS");
@@ -137,27 +137,27 @@ fn create_account(node: &Node, name: &str) -> Client {
 }
 
 /// Waits until the node of `client` knows an account. Polling with a password would use up its attempts.
-fn wait_for_account(client: &mut Client, name: &str) {
+pub(crate) fn wait_for_account(client: &mut Client, name: &str) {
     wait_until("the account exists", || {
         client.send(&format!("PRIVMSG NickServ :INFO {name}"));
         client.wait(":NickServ!").contains(&format!("{name} was registered"))
     });
 }
 
-fn sign_in(node: &Node, account: &str, capabilities: &str) -> Client {
+pub(crate) fn sign_in(node: &Node, account: &str, capabilities: &str) -> Client {
     let mut client = Client::tcp(node);
     client.send(&format!("PASS {PASSWORD}"));
     client.register(account, capabilities)
 }
 
 /// Sends a message, waits for its echo, and returns its msgid.
-fn say(client: &mut Client, target: &str, text: &str) -> String {
+pub(crate) fn say(client: &mut Client, target: &str, text: &str) -> String {
     let line = format!("PRIVMSG {target} :{text}");
     client.send(&line);
     tag(&client.wait(&line), "msgid").expect("a msgid").to_owned()
 }
 
-fn redact(client: &mut Client, target: &str, msgid: &str) {
+pub(crate) fn redact(client: &mut Client, target: &str, msgid: &str) {
     let line = format!("REDACT {target} {msgid}");
     client.send(&line);
     client.wait(&line);

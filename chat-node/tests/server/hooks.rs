@@ -37,7 +37,7 @@ impl TokenFiles {
     }
 
     /// Returns the configuration of the channels and of the hook `alerts`, which is extended by `more_keys`.
-    fn yaml(&self, more_keys: &str) -> String {
+    pub(crate) fn yaml(&self, more_keys: &str) -> String {
         let chat = "chat: {channels: [{name: '#lounge'}, {name: '#other'}]}";
         format!("{chat}\nhooks:\n{}", self.hook_yaml("alerts", more_keys))
     }
@@ -97,7 +97,7 @@ fn post_with_key(node: &Node, key: &str, text: &str) -> Response {
 }
 
 /// Posts `text` with itself as the idempotency key, and retries while the response is 503.
-fn post_with_retries(node: &Node, text: &str) {
+pub(crate) fn post_with_retries(node: &Node, text: &str) {
     let attempt = || Some(post_with_key(node, text, text)).filter(|response| response.status != 503);
     eventually("the hook is available", attempt).assert_ok();
 }

@@ -33,6 +33,7 @@ mod pki;
 mod programs;
 mod proxies;
 mod purge;
+mod push;
 mod released_data;
 mod released_interfaces;
 mod reload;

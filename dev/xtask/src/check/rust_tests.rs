@@ -28,7 +28,7 @@ const AUTOSCALER_PROPERTIES_FILTERSET: &str = "binary_id(elasticity::autoscaler)
 ///
 /// They cover every listener, failover of stateful and stateless rooms, backups, and compatibility with
 /// earlier releases. The JetStream tests run only with `--extended`, because nats-server has to be compiled.
-const STANDARD_SERVER_TEST_PREFIXES: [&str; 24] = [
+const STANDARD_SERVER_TEST_PREFIXES: [&str; 26] = [
     "accounts::",
     "admin::",
     "backup::encryption::each_private_key_opens_a_backup",
@@ -41,6 +41,8 @@ const STANDARD_SERVER_TEST_PREFIXES: [&str; 24] = [
     "http::",
     "lifecycle::",
     "messaging::",
+    "push::recipients::an_offline_account_gets_only_the_messages_that_notify_it",
+    "push::recipients::nothing_is_pushed_that_the_account_may_not_read",
     "released_data::data_of_a_released_local_node_is_complete",
     "released_data::data_of_released_raft_nodes_is_complete",
     "released_data::replaying_a_released_log_gives_the_same_states",

@@ -65,6 +65,7 @@ export class ChatClient {
   #reloaded = false;
   #conversationsWithGaps = new Set();
   #resumedNick = '';
+  /** Incremented for each new session or sign-in token, so that the push subscription is registered again. */
   #signInRevision = 0;
   #savedConversations = '';
 

@@ -341,6 +341,8 @@ byId('account-provider').addEventListener('click', async () => {
 
 function leave() {
   chat.endSession();
+  // End the push subscription now, because the tab may close before it renders again.
+  notifications.render(chat.state);
   showLogin({ field: '', text: '' });
 }
 

@@ -14,7 +14,7 @@ export const REPLACES_TAG = '+chatroom.dev/replaces';
  * from other shards.
  */
 const WRITTEN_TAG = '+chatroom.dev/written';
-const INVITE_TAG = '+chatroom.dev/invite';
+export const INVITE_TAG = '+chatroom.dev/invite';
 /** Tag that the server adds to a message whose author may not notify with `@here` and `@channel`. */
 const NO_BROADCAST_TAG = '+chatroom.dev/no-broadcast';
 const MAX_VERSIONS = 20;

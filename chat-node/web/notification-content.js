@@ -1,7 +1,7 @@
 // Builds the content of a notification from a tab's message or from a push, with the same result. Pure functions.
 
 import { defaultSupport, fold, isChannel, parseLine, parseSource } from './irc.js';
-import { actionText, REPLACES_TAG } from './message-items.js';
+import { actionText, INVITE_TAG, REPLACES_TAG } from './message-items.js';
 import { singleLinePreview } from './message-preview.js';
 
 /** @import { Buffer, Shown } from './types.js' */
@@ -18,9 +18,6 @@ import { singleLinePreview } from './message-preview.js';
  * @property {string} query The query of the link to the message. Empty if there is no msgid.
  * @property {string} [invitedChannel]
  */
-
-/** The text of the NOTICE that the server stores for an invitation. A push lacks the tag that identifies it. */
-const STORED_INVITATION = /^I have invited you to (\S+)$/;
 
 /**
  * @param {Pick<Buffer, 'kind' | 'name'>} conversation
@@ -55,7 +52,7 @@ export function describeMessage({ kind, name }, item) {
 export function describePush(payload) {
   const line = parseLine(payload);
   if (!['PRIVMSG', 'NOTICE'].includes(line?.command) || !line.tags.msgid) return null;
-  const { tags, source, command, params } = line;
+  const { tags, source, params } = line;
   const [target = '', text = ''] = params;
   const action = actionText(text);
   const item = {
@@ -65,7 +62,7 @@ export function describePush(payload) {
     account: tags.account,
     msgid: tags[REPLACES_TAG] || tags.msgid,
     time: Date.parse(tags.time),
-    channel: command === 'NOTICE' ? STORED_INVITATION.exec(text)?.[1] : undefined,
+    channel: tags[INVITE_TAG],
   };
   return describeMessage({ kind: isChannel(target, defaultSupport()) ? 'channel' : 'direct', name: target }, item);
 }

@@ -8,6 +8,8 @@ import { fold } from './irc.js';
 /** @typedef {{ load(): Promise<HistoryEntry[]>, save(entries: HistoryEntry[]): Promise<void> }} NotificationHistory */
 
 const MAX_HISTORY_ENTRIES = 500;
+/** Maximum time by which a push can arrive after that of a later message. A chat node retries for this long. */
+const MAX_REORDERING_MS = 15 * 60_000;
 const ICON = 'icon-192.png';
 const PLACEHOLDER_TAG = 'placeholder';
 
@@ -100,7 +102,9 @@ export class NotificationPresenter {
  */
 function supersedes(entry, content) {
   if (entry.conversation !== content.conversation) return false;
-  return entry.id === content.id || entry.time > content.time || isStoredInvitation(entry, content);
+  // The limit prevents one message with a wrong time from silencing its conversation.
+  const isLater = entry.time > content.time && entry.time - content.time <= MAX_REORDERING_MS;
+  return entry.id === content.id || isLater || isStoredInvitation(entry, content);
 }
 
 /**

@@ -1,13 +1,14 @@
 // Keeps the browser's push subscription, and its registration with the server, consistent with the sign-in. No DOM.
 //
-// All tabs share one subscription. It belongs to the user who stays signed in, so the tabs of other users leave it alone.
+// All tabs share one subscription. It belongs to the user who stays signed in, so another user's tab ends it only
+// if notifications are turned off there.
 
 import { explainError } from './error-texts.js';
 import { VAPID } from './irc.js';
 
 /** @import { Message, Session } from './types.js' */
 /** @import { WorkerNotifications } from './worker-notifications.js' */
-/** @typedef {'notOffered' | 'needsHomeScreen' | 'unsupported' | 'guest' | 'notStaying'} Obstacle */
+/** @typedef {'notOffered' | 'needsHomeScreen' | 'unsupported' | 'guest' | 'notRemembered'} Obstacle */
 
 /** Storage key of the sign-in that owns the subscription. The value is `STAYS_AS ACCOUNT`. */
 const OWNER_STORAGE_KEY = 'chatroom.push-owner';
@@ -23,7 +24,7 @@ export class PushSubscriber {
   #storage;
   #onChange;
   /** Identifies the latest operation, so that `update` does not repeat it. */
-  #attempt = '';
+  #operationKey = '';
   #isRegistered = false;
   #queue = Promise.resolve();
   /** @type {unknown} */
@@ -31,7 +32,7 @@ export class PushSubscriber {
 
   /**
    * @param {Session} session
-   * @param {Pick<WorkerNotifications, 'pushSupport' | 'start' | 'clear'>} worker
+   * @param {Pick<WorkerNotifications, 'pushSupport' | 'start' | 'findPushManager' | 'clear'>} worker
    * @param {Storage | null} storage The browser's local storage.
    * @param {() => void} onChange Called when `status` may have changed.
    */
@@ -65,12 +66,12 @@ export class PushSubscriber {
       const key = state().support[VAPID];
       const signIn = this.#signIn;
       this.#enqueue(`subscribe ${signIn} ${key} ${signInRevision()}`, () => this.#subscribe(signIn, key));
-    } else if (consent === 'off' || (owner && this.#hasEnded(owner))) {
+    } else if (consent === 'off' || (owner && this.#isOwnerSignedOut(owner))) {
       this.#enqueue(`unsubscribe ${owner}`, () => this.#unsubscribe());
     } else if (consent !== 'on') {
       // Do not unsubscribe: Chromium reports no permission while a tab closes. A browser ends the subscription itself
       // if the user revokes the permission.
-      this.#attempt = '';
+      this.#operationKey = '';
     }
     return this.#queue;
   }
@@ -82,7 +83,7 @@ export class PushSubscriber {
     if (!state().support[VAPID]) return 'notOffered';
     if (this.#worker.pushSupport !== 'supported') return this.#worker.pushSupport;
     if (!signedIn) return 'guest';
-    return signInToken !== '' && staysAs === store.stayingId ? null : 'notStaying';
+    return signInToken !== '' && staysAs === store.stayingId ? null : 'notRemembered';
   }
 
   get #signIn() {
@@ -93,22 +94,23 @@ export class PushSubscriber {
    * Returns whether the owner of the subscription is no longer signed in on this browser.
    * @param {string} owner
    */
-  #hasEnded(owner) {
+  #isOwnerSignedOut(owner) {
     const { store } = this.#session;
     const [staysAs] = owner.split(' ');
-    return staysAs !== store.stayingId || (staysAs === store.record.staysAs && !store.record.signedIn);
+    if (staysAs !== store.stayingId) return true;
+    return staysAs === store.record.staysAs && (store.signInToken === '' || !store.record.signedIn);
   }
 
   /**
    * Runs an operation after the current one, unless a later operation has replaced it by then.
-   * @param {string} attempt
+   * @param {string} operationKey
    * @param {() => Promise<void>} operation
    */
-  #enqueue(attempt, operation) {
-    if (attempt === this.#attempt) return;
-    this.#attempt = attempt;
+  #enqueue(operationKey, operation) {
+    if (operationKey === this.#operationKey) return;
+    this.#operationKey = operationKey;
     this.#queue = this.#queue.then(async () => {
-      if (attempt !== this.#attempt) return;
+      if (operationKey !== this.#operationKey) return;
       this.#session.clearTimeout(this.#retryTimer);
       this.#isRegistered = false;
       this.problem = '';
@@ -124,7 +126,7 @@ export class PushSubscriber {
 
   #retryLater() {
     this.#retryTimer = this.#session.setTimeout(() => {
-      this.#attempt = '';
+      this.#operationKey = '';
       this.#onChange();
     }, RETRY_INTERVAL_MS);
   }
@@ -134,16 +136,16 @@ export class PushSubscriber {
    * @param {string} vapidKey
    */
   async #subscribe(signIn, vapidKey) {
-    const attempt = this.#attempt;
+    const operationKey = this.#operationKey;
     const subscription = await this.#ensureSubscription(signIn, vapidKey);
     // The user may have signed out while the browser contacted its push service.
-    if (attempt !== this.#attempt) return;
+    if (operationKey !== this.#operationKey) return;
     const { p256dh, auth } = subscription.toJSON().keys ?? {};
     const request = webPushCommand('REGISTER', subscription.endpoint, `p256dh=${p256dh};auth=${auth}`);
     const response = await this.#session.query(request, ['WEBPUSH']);
     if (!response) {
       // The connection was lost. `update` tries again when the client is online.
-      this.#attempt = '';
+      this.#operationKey = '';
       return;
     }
     const refusal = explainError(response);
@@ -176,12 +178,18 @@ export class PushSubscriber {
   }
 
   async #removeSubscription() {
-    const manager = await this.#worker.clear();
+    const manager = await this.#worker.findPushManager();
     const subscription = await manager?.getSubscription();
-    if (!subscription) return;
     // The response is irrelevant: the server also drops an endpoint that the push service no longer knows.
-    if (this.isAvailable) this.#session.query(webPushCommand('UNREGISTER', subscription.endpoint), ['WEBPUSH']);
-    await subscription.unsubscribe();
+    if (subscription && this.isAvailable) {
+      this.#session.query(webPushCommand('UNREGISTER', subscription.endpoint), ['WEBPUSH']);
+    }
+    try {
+      await subscription?.unsubscribe();
+    } finally {
+      // Close the notifications last, because pushes can arrive until the subscription has ended.
+      this.#worker.clear();
+    }
   }
 }
 

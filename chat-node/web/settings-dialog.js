@@ -25,7 +25,7 @@ const PUSH_HINTS = {
   pending: 'Setting up push notifications…',
   failed: 'Push notifications could not be set up.',
   guest: 'Sign in to an account to be notified while the page is closed.',
-  notStaying: 'To be notified while the page is closed, sign in with “Stay signed in on this device”.',
+  notRemembered: 'To be notified while the page is closed, sign in with “Stay signed in on this device”.',
   needsHomeScreen: 'To get notifications on an iPhone or iPad, tap Share, then “Add to Home Screen”, and open the chat from there.',
   unsupported: 'This browser does not support push notifications.',
 };

@@ -247,7 +247,7 @@ export interface Session {
   query(message: Message, results: string[]): Promise<Line | null>;
   /** Adds a row of the kind `info` or `error` to the open conversation. */
   note(kind: string, text: string): void;
-  store: { record: Record<string, any>; stayingId: string | null; update(changes: object): void };
+  store: { record: Record<string, any>; stayingId: string | null; signInToken: string; update(changes: object): void };
   /** Returns a number that increases with each new session and each new sign-in token. */
   signInRevision(): number;
   now(): number;

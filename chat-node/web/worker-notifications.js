@@ -49,11 +49,15 @@ export class WorkerNotifications {
     return this.#registration.pushManager;
   }
 
-  /** Closes all notifications and deletes their history. Returns the push manager if a worker is registered. */
-  async clear() {
+  /** Returns the push manager if a service worker is registered. Unlike `start`, it registers none. */
+  async findPushManager() {
     this.#registration ??= await navigator.serviceWorker.getRegistration();
-    this.#post({ type: 'clear' });
     return this.#registration?.pushManager;
+  }
+
+  /** Closes all notifications and deletes their history. */
+  clear() {
+    this.#post({ type: 'clear' });
   }
 
   /**

@@ -14,7 +14,8 @@ class FakeWorker {
   subscription = null;
   count = 0;
   start = async () => this;
-  clear = async () => this;
+  findPushManager = async () => this;
+  clear = () => {};
   getSubscription = async () => this.subscription;
 
   async subscribe(options) {
@@ -69,13 +70,21 @@ test('a subscription ends when it is turned off, the account changes, or the use
   assert.equal(worker.subscription, null);
 });
 
+test('a subscription ends when the server has ended the sign-in', async () => {
+  const { page, worker, sync } = setUp();
+  await sync();
+  page.chat.session.store.update({ signInToken: '' });
+  await sync();
+  assert.equal(worker.subscription, null);
+});
+
 test('a user who does not stay signed in neither subscribes nor ends the subscription of another tab', async () => {
   const page = new FakePage();
   page.signIn({ stays: false });
   const visitor = setUp(page);
   await setUp(new FakeChannel({ device: page.device }), visitor.worker).sync();
   assert.deepEqual(await visitor.sync(), []);
-  assert.equal(visitor.subscriber.status, 'notStaying');
+  assert.equal(visitor.subscriber.status, 'notRemembered');
   assert.equal(visitor.worker.subscription.endpoint, 'e1');
 });
 

@@ -27,11 +27,10 @@ export class WorkerDriver {
       this.#registrationId = (await found).registrations.find((each) => each.scopeURL === scopeURL).registrationId;
     }
     await this.#tab.call('ServiceWorker.stopAllWorkers');
-    const started = this.#tab.nextEvent('ServiceWorker.workerVersionUpdated', ({ versions }) =>
-      versions.some(({ scriptURL, runningStatus }) => scriptURL.startsWith(scopeURL) && runningStatus === 'running'),
-    );
+    const isRunning = ({ scriptURL, runningStatus }) => scriptURL.startsWith(scopeURL) && runningStatus === 'running';
+    const started = this.#tab.nextEvent('ServiceWorker.workerVersionUpdated', ({ versions }) => versions.some(isRunning));
     await this.#tab.call('ServiceWorker.startWorker', { scopeURL });
-    const { targetId } = (await started).versions.find(({ scriptURL }) => scriptURL.startsWith(scopeURL));
+    const { targetId } = (await started).versions.find(isRunning);
     this.#worker = await this.#world.attachToWorker(targetId);
     await this.#worker.ask(instrumentWorker);
   }

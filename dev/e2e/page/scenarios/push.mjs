@@ -79,12 +79,12 @@ async function subscribe(world, anna) {
 
 /** Leaves the notification of a mention open, and returns the URL that a tap on a direct message has opened. */
 async function notifyClosedPage({ world, bert, worker, nextPayload }) {
+  await worker.restart();
   const desktop = await signIn(world, 'anna', { channels: CHANNEL });
   await desktop.isIn(CHANNEL);
   bert.send(`PRIVMSG ${CHANNEL} :anna: read on the desktop`);
   await desktop.sees('anna: read on the desktop');
   bert.send('PRIVMSG anna :lunch?');
-  await worker.restart();
   const direct = await nextPayload();
   assert.match(direct, /lunch\?$/, 'the earlier message was read on another device, and is not pushed');
   await desktop.page.click('#leave');
@@ -108,8 +108,13 @@ async function notifyClosedPage({ world, bert, worker, nextPayload }) {
 async function changePassword(anna) {
   await anna.page.click('#open-settings');
   await anna.page.click('#settings-password');
+  await anna.page.call('Network.enable');
+  const confirmation = anna.page.nextEvent('Network.webSocketFrameReceived', ({ response }) =>
+    response.payloadData.includes(' WEBPUSH REGISTER '),
+  );
   await submitAccountForm(anna, { password: 'battery-staple', repeat: 'battery-staple' });
   await anna.isTold('Your password is changed.');
+  await confirmation;
   await anna.page.click('#open-settings');
   await reads(anna, '#notify-hint', 'Also while this page is closed.');
   await anna.page.press('Escape');

@@ -52,6 +52,7 @@ mod worker;
 pub use background_jobs::{BackgroundJobs, DeletionRules, ManagedEntries, ManagedEntry, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
+pub use commands::invite::INVITE_TAG;
 pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
 pub use sign_in::{

@@ -54,7 +54,7 @@ fn split_parameters(header: &str) -> Vec<String> {
             '"' => is_quoted = !is_quoted,
             // Any other backslash is taken literally, because clients do not escape Windows paths.
             '\\' if is_quoted => {
-                current.push(chars.next_if(|next| matches!(next, '"' | '\\')).unwrap_or('\\'))
+                current.push(chars.next_if(|next| matches!(next, '"' | '\\')).unwrap_or('\\'));
             }
             ';' if !is_quoted => parameters.push(std::mem::take(&mut current)),
             _ => current.push(char),

@@ -41,7 +41,7 @@ pub(crate) async fn run(shared_state: Arc<SharedState>) {
         let previous = std::mem::replace(&mut service.lock().storage_check, result.clone());
         match &result {
             Some(Err(error)) if result != previous => {
-                tracing::warn!(error, "the file storage is unavailable")
+                tracing::warn!(error, "the file storage is unavailable");
             }
             Some(Ok(())) if result != previous => tracing::info!("the file storage is available"),
             _ => {}

@@ -83,7 +83,7 @@ pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
         match view.filter(|_| shared_state.log.leadership().is_leader) {
             None => progress = None,
             Some(RoomView { key: None, .. }) => {
-                dispatcher.propose(PushCommand::SetKey(vapid::generate_key().into())).await?
+                dispatcher.propose(PushCommand::SetKey(vapid::generate_key().into())).await?;
             }
             Some(view) => {
                 let progress =

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chat_protocol::{LineWriter, MsgId, UnixMillis};
-use chat_session::PushMessage;
+use chat_session::{INVITE_TAG, PushMessage};
 use chat_state::command::MessageKind;
 
 use super::rule::REPLACES_TAG;
@@ -21,6 +21,7 @@ pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]
         .tag("msgid", &message.msgid.to_string())
         .tag_if_some("account", content.author().map(|account| &*account.name))
         .tag_if_some(REPLACES_TAG, original.map(|msgid| msgid.to_string()).as_deref())
+        .tag_if_some(INVITE_TAG, message.invited_channel().as_deref())
         .command(&content.prefix, verb)
         .param(message.channel_name.as_deref().unwrap_or(&content.to_nick))
         .trailing(&content.text.replace('\r', ""));

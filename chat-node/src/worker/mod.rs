@@ -368,7 +368,7 @@ impl WorkerThread {
                 WorkerCommand::PostHookMessage(request) => request.reject("the room's log is overloaded"),
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
                 WorkerCommand::ProposeFileCommand(request) => {
-                    self.file_requests.propose(&mut self.core, request)
+                    self.file_requests.propose(&mut self.core, request);
                 }
                 WorkerCommand::Call(call) => call.0(&mut self.core, now),
                 WorkerCommand::Stop => {

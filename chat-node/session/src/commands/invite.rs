@@ -19,7 +19,7 @@ use crate::{
 const STORE_ALL_INVITATIONS_SINCE: FeatureLevel = FeatureLevel(6);
 
 /// Message tag on the NOTICE as which an invitation is stored in history. Its value is the channel name.
-pub(crate) const INVITE_TAG: &str = "+chatroom.dev/invite";
+pub const INVITE_TAG: &str = "+chatroom.dev/invite";
 
 impl Request<'_> {
     pub(crate) fn invite(&mut self, line: &Line<'_>) -> LineOutcome {

@@ -83,7 +83,7 @@ impl Request<'_> {
 impl<Who> Request<'_, Who> {
     pub(crate) fn confirm_web_push(&mut self, subcommand: &str, endpoint: &str) {
         self.reply(|server, out| {
-            LineWriter::begin(out).command(server, COMMAND).param(subcommand).param(endpoint).finish()
+            LineWriter::begin(out).command(server, COMMAND).param(subcommand).param(endpoint).finish();
         });
     }
 

@@ -25,7 +25,7 @@ impl Worker {
     pub fn propose_file_command(&mut self, command: FileCommand) {
         match self.check_file_command(&command) {
             Ok(()) => {
-                self.request(ShardId::DIRECTORY, None, Command::Directory(DirectoryCommand::File(command)))
+                self.request(ShardId::DIRECTORY, None, Command::Directory(DirectoryCommand::File(command)));
             }
             Err(error) => self.file_results.push((command, Err(error))),
         }

@@ -7,13 +7,18 @@ use std::{
     sync::Arc,
 };
 
-use chat_protocol::{MsgId, Tags, casemap, mask::matches_user, name::nick_of};
+use chat_protocol::{
+    MsgId, Tags, casemap,
+    mask::matches_user,
+    name::{is_valid_channel, nick_of},
+};
 use chat_state::{
     channels::history::{ConversationKey, PageRange, Query},
     command::{Message, MessageKind, NotificationLevel, Preference, PushTarget, Target},
     event::{Event, EventKind},
     ids::{AccountNumber, PersonId, Position, ShardId},
 };
+use contract::config::ChatLimits;
 
 use crate::{commands::invite::INVITE_TAG, worker::Worker};
 
@@ -48,7 +53,9 @@ impl PushMessage {
     /// message.
     pub fn invited_channel(&self) -> Option<String> {
         let is_direct_notice = self.channel_name.is_none() && self.content.kind == MessageKind::Notice;
-        self.tag(INVITE_TAG).filter(|channel| is_direct_notice && channel.starts_with('#'))
+        self.tag(INVITE_TAG).filter(|channel| {
+            is_direct_notice && is_valid_channel(channel, ChatLimits::MAX.channel_length.into())
+        })
     }
 
     /// Returns the recipient's notification level for this message, given the recipient's `preferences`. Returns
@@ -128,17 +135,16 @@ impl Worker {
         }
         batch.skipped_events = replica.replay_buffer().oldest().0.saturating_sub(position.0 + 1);
         let mut recipients_by_conversation: BTreeMap<_, Arc<[_]>> = BTreeMap::new();
-        let mut work = 0;
-        for event in replica.replay_buffer().after(position) {
-            if work >= MAX_BATCH_WORK {
+        let mut account_count = 0;
+        for (event_count, event) in replica.replay_buffer().after(position).enumerate() {
+            if event_count + account_count >= MAX_BATCH_WORK {
                 batch.position = Position(event.position.0 - 1);
                 break;
             }
-            work += 1;
             let Some(message) = self.push_message(shard, event) else { continue };
             let recipients = recipients_by_conversation.entry(message.conversation).or_insert_with(|| {
                 let accounts = self.accounts_in_conversation(&message);
-                work += accounts.len();
+                account_count += accounts.len();
                 accounts.into_iter().filter_map(|account| self.push_recipient(account)).collect()
             });
             if !recipients.is_empty() {

@@ -144,7 +144,7 @@ impl Directory {
             return Err(Refusal::Malformed);
         }
         let (id, shown) = self.validate_resume_token(&attach.presented_token, attach.secure)?;
-        let mut session = self.remove_session(id).ok_or(Refusal::InvalidToken)?;
+        let mut session = self.take_session(id).ok_or(Refusal::InvalidToken)?;
         rotate_token(&mut session, shown, Token { hash: attach.new_token, secure: attach.secure });
         session.generation = Generation(session.generation.0 + 1);
         session.incarnation = Some(node);
@@ -274,9 +274,14 @@ impl Directory {
         self.state.sessions.insert(id, Arc::new(session));
     }
 
-    pub(super) fn remove_session(&mut self, id: SessionId) -> Option<Session> {
-        let session = self.state.sessions.remove(&id)?;
+    pub(super) fn remove_session(&mut self, id: SessionId) {
+        self.take_session(id);
         self.accounts.push.remove_session(id);
+    }
+
+    /// Reverses [`Self::insert_session`]. The session retains its device token, because a resume reinserts it.
+    fn take_session(&mut self, id: SessionId) -> Option<Session> {
+        let session = self.state.sessions.remove(&id)?;
         for token in session.tokens() {
             self.tokens.remove(&token.hash);
         }

@@ -29,7 +29,9 @@ fn push_adds_egress_to_public_addresses_and_restarts_no_pod() {
     let (mut egress, template) =
         egress_and_template(&json!({"contact": CONTACT, "allowedHosts": ["push.example:8443"]}));
     let added = egress.pop().unwrap();
-    assert_eq!((egress, template), (egress_without, template_without));
+    assert_eq!((egress, &template["spec"]), (egress_without, &template_without["spec"]));
+    let startup_config = |push| validate_push(&push).unwrap().config.without_reloadable_keys();
+    assert_eq!(startup_config(json!({"contact": CONTACT})), startup_config(Value::Null));
     assert_eq!(added["ports"], json!([{"port": 443, "protocol": "TCP"}, {"port": 8443, "protocol": "TCP"}]));
     let excluded = added["to"][0]["ipBlock"]["except"].as_array().unwrap();
     assert!(

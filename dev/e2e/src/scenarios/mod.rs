@@ -200,7 +200,7 @@ scenarios! {
     accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank password schedules the account's deletion",
     hooks::alerts_arrive_while_pods_are_killed [Long ObjectStore] "Alertmanager sends 200 alerts to the example room for a team while its pods are killed, and every alert is in the channel",
     hooks::hooks_change_without_a_restart [Long ObjectStore] "in the room of the chart's values for a team, hooks are added, rotated and removed without a restart, no report contains a token, and a backup succeeds",
-    files::files_are_shared_through_a_bucket [ObjectStore] "a file that is uploaded through one pod is read through another while the third is deleted, and an S3 outage is reported",
+    files::files_are_shared_through_a_bucket [Long ObjectStore] "a file that is uploaded through one pod is read through another while the third is deleted, and an S3 outage is reported",
     files::restored_room_finds_its_files [Long] "a room serves while its PVC for files is missing, and mounts it later; a restored room reads and adopts the files",
     hibernation::rooms_hibernate_and_wake [] "rooms of both modes hibernate and wake with all messages, and `helm --wait` returns",
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",
@@ -231,7 +231,7 @@ scenarios! {
     scheduled_backup::room_is_backed_up_to_a_volume [] "where all traffic is denied, a stateless room is backed up on its schedule, and a stateful room is restored from the backup",
     scheduled_backup::backups_that_do_not_start_are_reported [Long] "a room serves despite a name conflict; a Job with a mistyped PVC name is replaced; a quota on Jobs is reported",
     scheduled_backup::room_is_backed_up_to_a_bucket [ObjectStore] "a stateful room is backed up to S3 and continues as a stateless one elsewhere; mistakes on the way are reported",
-    log_archive::rooms_are_restored_from_their_log_archives [ObjectStore] "a namespace is deleted while clients talk, and its room is restored with a loss of at most 30 s; a dropped channel is restored; hibernation flushes the archive",
+    log_archive::rooms_are_restored_from_their_log_archives [Long ObjectStore] "a namespace is deleted while clients talk, and its room is restored with a loss of at most 30 s; a dropped channel is restored; hibernation flushes the archive",
     deletion::store_is_retained_and_its_loss_reported [Long] "a pruned room finds its retained store again; the store is lost, the room says so, and its last good backup restores it",
     plugin::plugin_finds_backups_in_a_bucket [Long ObjectStore] "`kubectl chatroom` reports why a backup fails, and lists the backups of a room that is gone",
     }

@@ -3,6 +3,7 @@
 use std::{fs, path::Path, thread, time::Duration};
 
 use contract::log_archive::ArchiverPhase;
+use jiff::Timestamp;
 
 use super::{
     Archiver, RestoreTarget, archive_command, join_lounge, listed_ranges, local_config, replicated_room,
@@ -131,7 +132,8 @@ fn a_large_archive_backlog_is_reported_as_a_gap() {
     archiver.process.signal(Signal::STOP).expect("it runs");
     // Together, the messages exceed the 32 MiB that a node retains.
     send_large_messages(&mut ann, 4_500);
-    let in_the_gap = say(&mut ann, "in the gap");
+    // During a flood, the timestamps of messages run ahead of the clock, and could lie after the gap.
+    let in_the_gap = Timestamp::now();
     send_large_messages(&mut ann, 4_500);
     archiver.process.signal(Signal::CONT).expect("it runs");
 

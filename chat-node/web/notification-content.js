@@ -1,6 +1,6 @@
 // Builds the content of a notification from a tab's message or from a push, with the same result. Pure functions.
 
-import { defaultSupport, fold, isChannel, parseLine, parseSource } from './irc.js';
+import { defaultSupport, fold, isChannel, parseLine, parseSource, statusTarget } from './irc.js';
 import { actionText, INVITE_TAG, REPLACES_TAG } from './message-items.js';
 import { singleLinePreview } from './message-preview.js';
 
@@ -18,6 +18,9 @@ import { singleLinePreview } from './message-preview.js';
  * @property {string} query The query of the link to the message. Empty if there is no msgid.
  * @property {string} [invitedChannel]
  */
+
+/** The ISUPPORT tokens that are needed to parse a push. The service worker has no connection to receive them from. */
+const PUSH_SUPPORT = { ...defaultSupport(), STATUSMSG: '~&@%+' };
 
 /**
  * @param {Pick<Buffer, 'kind' | 'name'>} conversation
@@ -53,7 +56,8 @@ export function describePush(payload) {
   const line = parseLine(payload);
   if (!['PRIVMSG', 'NOTICE'].includes(line?.command) || !line.tags.msgid) return null;
   const { tags, source, params } = line;
-  const [target = '', text = ''] = params;
+  const [prefixedTarget = '', text = ''] = params;
+  const { target } = statusTarget(prefixedTarget, PUSH_SUPPORT);
   const action = actionText(text);
   const item = {
     kind: action === null ? 'message' : 'action',
@@ -64,5 +68,5 @@ export function describePush(payload) {
     time: Date.parse(tags.time),
     channel: tags[INVITE_TAG],
   };
-  return describeMessage({ kind: isChannel(target, defaultSupport()) ? 'channel' : 'direct', name: target }, item);
+  return describeMessage({ kind: isChannel(target, PUSH_SUPPORT) ? 'channel' : 'direct', name: target }, item);
 }

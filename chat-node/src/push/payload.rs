@@ -23,7 +23,7 @@ pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]
         .tag_if_some(REPLACES_TAG, original.map(|msgid| msgid.to_string()).as_deref())
         .tag_if_some(INVITE_TAG, message.invited_channel().as_deref())
         .command(&content.prefix, verb)
-        .param(message.channel_name.as_deref().unwrap_or(&content.to_nick))
+        .param(&message.target_name())
         .trailing(&content.text.replace('\r', ""));
     line.strip_suffix(b"\r\n").unwrap_or(&line).into()
 }

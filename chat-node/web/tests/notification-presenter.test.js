@@ -41,6 +41,11 @@ test('a push and a tab describe a message identically', () => {
   for (const payload of ['', 'PING x', 'PRIVMSG']) assert.equal(describePush(payload), null);
 });
 
+test('a push of a message to the operators of a channel belongs to that channel', () => {
+  const { conversation, title } = describePush(line(1, 'bob', 'PRIVMSG @#c :ann: look'));
+  assert.deepEqual([conversation, title], ['#c', 'bob in #c']);
+});
+
 test('a conversation shows its latest message, and repeats and edits do not alert again', async () => {
   const device = new Device();
   const latest = said(3, 'bob', 'three');

@@ -20,7 +20,7 @@ use chat_state::{
 };
 use contract::config::ChatLimits;
 
-use crate::{commands::invite::INVITE_TAG, worker::Worker};
+use crate::{commands::invite::INVITE_TAG, lines::statusmsg_prefix, worker::Worker};
 
 /// Number of events and accounts after which a batch ends, because the worker's clients wait while it is built.
 /// The accounts of one channel are never split between batches.
@@ -47,6 +47,17 @@ impl PushMessage {
     /// Returns the value of one of the message's tags.
     pub fn tag(&self, key: &str) -> Option<String> {
         Tags::from_raw(&self.content.tags).get(key).map(String::from)
+    }
+
+    /// Returns the target parameter of the message's IRC line: a nick, `#channel`, or a STATUSMSG target such as
+    /// `@#channel`.
+    pub fn target_name(&self) -> String {
+        match (&self.target, &self.channel_name) {
+            (Target::Channel { min_rank, .. }, Some(name)) => {
+                format!("{}{name}", statusmsg_prefix(*min_rank))
+            }
+            _ => self.content.to_nick.clone(),
+        }
     }
 
     /// Returns the channel to which this message invites. Every invitation of an account is stored as a direct

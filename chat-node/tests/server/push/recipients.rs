@@ -149,3 +149,18 @@ fn nothing_is_pushed_that_the_account_may_not_read() {
     }
     assert_eq!(collect_pushes(&mut ann, "bob", &phone), ["@bob in #private"]);
 }
+
+#[test]
+fn a_push_shows_that_a_message_was_for_operators_only() {
+    let service = PushService::start();
+    let phone = service.device("phone");
+    let (room, mut ann) = start_room(&service, "");
+    let mut bob = create_account(&room.node, "bob");
+    subscribe(&mut bob, &phone);
+    // Bob creates the channel, which makes him its operator.
+    bob.join("#incident");
+    ann.join("#incident");
+
+    let push = phone.wait_for_message(&say(&mut ann, "@#incident", "@bob look"));
+    assert!(push.line.ends_with(" PRIVMSG @#incident :@bob look"), "{push:?}");
+}

@@ -9,7 +9,7 @@ use std::{
 use chat_protocol::{MsgId, UnixMillis};
 use chat_session::{PushMessage, PushRecipient};
 use chat_state::{
-    channels::history::ConversationKey,
+    channels::{NO_BROADCAST_TAG, history::ConversationKey},
     command::{MessageKind, NotificationLevel},
     ids::{AccountNumber, PersonId},
 };
@@ -20,7 +20,6 @@ use super::mentions::Mentions;
 pub(super) const REPLACES_TAG: &str = "+chatroom.dev/replaces";
 /// Tag of an edit that has the time of the first version.
 const WRITTEN_TAG: &str = "+chatroom.dev/written";
-const NO_BROADCAST_TAG: &str = "+chatroom.dev/no-broadcast";
 /// Number of messages that are remembered in case they are edited.
 const MAX_RECENT_MESSAGES: usize = 10_000;
 /// Limit on the total number of addressed accounts in the remembered messages.

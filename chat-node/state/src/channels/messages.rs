@@ -29,7 +29,7 @@ pub const MAX_TIMESTAMP_LEAD_MS: u64 = 60_000;
 /// Message tag that tells clients not to notify anyone because of `@here` or `@channel` in the text.
 ///
 /// It is a client-only tag, so senders can also set it themselves.
-const NO_BROADCAST_TAG: &str = "+chatroom.dev/no-broadcast";
+pub const NO_BROADCAST_TAG: &str = "+chatroom.dev/no-broadcast";
 
 impl ChannelShard {
     pub(super) fn apply_message(

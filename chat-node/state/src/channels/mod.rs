@@ -61,7 +61,7 @@ pub use self::{
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
     direct_message_copies::CopyCursor,
     hooks::MAX_IDEMPOTENCY_KEYS,
-    messages::MAX_TIMESTAMP_LEAD_MS,
+    messages::{MAX_TIMESTAMP_LEAD_MS, NO_BROADCAST_TAG},
     registrations::{MAX_REGISTERED_CHANNELS, Registration},
     sender_sessions::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
     snapshot::Snapshot,

@@ -171,7 +171,11 @@ fn linked_files(text: &str) -> Vec<FileId> {
 async fn commit(shared_state: &SharedState, command: FileCommand) -> Result<(), String> {
     shared_state.worker_pool.commit_file_command(command).await.map_err(|error| match error {
         FileCommandError::Unavailable(reason) => reason,
-        FileCommandError::Refused(refusal) => format!("the room rejected the change ({refusal:?})"),
+        // Only the commands of an upload have a reason to be rejected.
+        FileCommandError::Refused(refusal) => format!(
+            "the room's list of files was not updated (code {refusal:?}). The cleanup will be retried. If this \
+             error persists, report it as a bug"
+        ),
     })
 }
 

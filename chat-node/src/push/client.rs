@@ -63,7 +63,11 @@ impl PushClient {
         if settings.config.ca_file.is_some() && extra_cas.is_empty() {
             let error =
                 settings.extra_cas.as_ref().err().map_or("it contains no PEM certificate", String::as_str);
-            tracing::warn!(error, "cannot use push.caFile");
+            tracing::warn!(
+                error,
+                "cannot use push.caFile, so only public CAs are trusted. Make it a readable PEM file, or correct \
+                 spec.push.caFrom"
+            );
         }
         let http = reqwest::Client::builder()
             .tls_backend_preconfigured(
@@ -90,16 +94,20 @@ impl PushClient {
         // The allowed hosts may have changed since the endpoint was registered.
         self.settings.config.service_of(&target.endpoint).map_err(SendError::Blocked)?;
         let url = Url::parse(&target.endpoint).map_err(|error| SendError::Rejected(error.to_string()))?;
-        let invalid_key = |_| SendError::Rejected("a stored key is invalid".to_owned());
-        let authorization =
-            self.authorization(url.origin().ascii_serialization(), now_ms).map_err(invalid_key)?;
+        let rejected = |cause: &str| SendError::Rejected(cause.to_owned());
+        let authorization = self.authorization(url.origin().ascii_serialization(), now_ms).map_err(|_| {
+            rejected("cannot sign the request with the room's VAPID key. Report this as a bug")
+        })?;
+        let body = encryption::encrypt(payload, target).map_err(|_| {
+            rejected("a device has registered an invalid public key. Its user must turn notifications off and on again")
+        })?;
         let request = (self.http.post(url))
             .header(AUTHORIZATION, authorization)
             .header(CONTENT_ENCODING, "aes128gcm")
             .header(CONTENT_TYPE, "application/octet-stream")
             .header("ttl", TTL_SECONDS)
             .header("urgency", "high")
-            .body(encryption::encrypt(payload, target).map_err(invalid_key)?);
+            .body(body);
         let response =
             request.send().await.map_err(|error| classify_transport_error(&error.without_url()))?;
 

@@ -30,11 +30,13 @@ use super::{
 use crate::admin::shared_state::SharedState;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which `push.caFile` is read again, so that a renewed certificate needs no restart.
+const CA_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay of the pushes to an account that has a connected client. If the user is reading the conversation, the read
 /// marker arrives within this time and cancels the push. The web client sends markers every 3 seconds.
 const READ_MARKER_DELAY: Duration = Duration::from_secs(5);
 
-/// What one poll learns from the worker.
+/// The push configuration and state that each poll reads from a worker.
 struct RoomView {
     config: Push,
     key: Option<Arc<VapidKey>>,
@@ -64,6 +66,8 @@ impl RoomView {
 struct Dispatcher {
     shared_state: Arc<SharedState>,
     client: watch::Sender<Option<Arc<PushClient>>>,
+    /// When the settings of `client` were last loaded.
+    settings_loaded_at: Instant,
     services: BTreeMap<String, Arc<PushService>>,
     recent_messages: RecentMessages,
 }
@@ -73,13 +77,19 @@ pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
     let mut dispatcher = Dispatcher {
         shared_state: Arc::clone(&shared_state),
         client: watch::Sender::new(None),
+        settings_loaded_at: Instant::now(),
         services: BTreeMap::new(),
         recent_messages: RecentMessages::default(),
     };
+    let mut configs = shared_state.config.subscribe();
     let mut progress = None;
     loop {
         let view = shared_state.worker_pool.call(|worker, _| RoomView::capture(worker)).await?;
         dispatcher.update_client(view.as_ref());
+        if view.is_none() {
+            // Do not poll the worker while push notifications are not configured.
+            configs.wait_for(|config| config.push.is_some()).await.ok()?;
+        }
         match view.filter(|_| shared_state.log.leadership().is_leader) {
             None => progress = None,
             Some(RoomView { key: None, .. }) => {
@@ -97,19 +107,23 @@ pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
 
 impl Dispatcher {
     /// Replaces the HTTP client if its settings have changed.
-    fn update_client(&self, view: Option<&RoomView>) {
-        let settings = view.and_then(|view| {
-            let extra_cas = view
-                .config
-                .ca_file
-                .as_ref()
-                .map_or(Ok(Vec::new()), fs::read)
-                .map_err(|error| error.to_string());
-            Some(ClientSettings { config: view.config.clone(), key: view.key.clone()?, extra_cas })
-        });
-        let has_changed = self.client.borrow().as_ref().map(|client| &client.settings) != settings.as_ref();
-        if has_changed {
-            self.client.send_replace(settings.map(|settings| Arc::new(PushClient::new(settings))));
+    fn update_client(&mut self, view: Option<&RoomView>) {
+        let Some(RoomView { config, key: Some(key), .. }) = view else {
+            self.client.send_if_modified(|client| client.take().is_some());
+            return;
+        };
+        let client = self.client.borrow().clone();
+        let current = client.as_ref().map(|client| &client.settings);
+        let matches_room = current.is_some_and(|current| current.config == *config && current.key == *key);
+        if matches_room && self.settings_loaded_at.elapsed() < CA_RELOAD_INTERVAL {
+            return;
+        }
+        self.settings_loaded_at = Instant::now();
+        let extra_cas =
+            config.ca_file.as_ref().map_or(Ok(Vec::new()), fs::read).map_err(|error| error.to_string());
+        let settings = ClientSettings { config: config.clone(), key: Arc::clone(key), extra_cas };
+        if current != Some(&settings) {
+            self.client.send_replace(Some(Arc::new(PushClient::new(settings))));
         }
     }
 

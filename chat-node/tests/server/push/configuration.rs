@@ -1,5 +1,7 @@
 //! Turning push notifications on and off, the room's key, and the addresses that a node may contact.
 
+use std::fs;
+
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 
@@ -48,6 +50,26 @@ fn push_is_off_by_default_and_follows_reloads() {
     room.reload("");
     ann.wait(" -VAPID ");
     assert_push_is_off(&room.node, &mut ann, &phone);
+
+    room.reload(&service.push_yaml());
+    ann.wait(" VAPID=");
+    phone.wait_for_message(&say(&mut ann, "bob", "hello again"));
+}
+
+#[test]
+fn a_corrected_ca_file_is_used_without_a_restart() {
+    let service = PushService::start();
+    let phone = service.device("phone");
+    let yaml = service.push_yaml();
+    let certificate = fs::read_to_string(service.ca_file()).unwrap();
+    fixtures::replace_file(service.ca_file(), "not a certificate");
+    let (room, mut ann) = Standalone::start(&yaml);
+    wait_until("the node logs the remedy", || room.node.log_output().contains("Make it a readable PEM file"));
+    wait_for_key(&room.node);
+    create_subscriber(&room.node, "bob", &[&phone]);
+
+    fixtures::replace_file(service.ca_file(), &certificate);
+    phone.wait_for_message(&say(&mut ann, "bob", "hello"));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     io::{self, BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
+    path::PathBuf,
     sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard},
     thread,
 };
@@ -180,11 +181,15 @@ impl PushService {
     /// Like [`Self::push_yaml`], but also allows the services in `others`, and adds `keys`.
     pub(super) fn push_yaml_with(&self, others: &[&Self], keys: &str) -> String {
         let hosts: Vec<_> = others.iter().copied().chain([self]).map(|service| &service.authority).collect();
-        let ca_file = fixtures::replace_file(self.ca_directory.path().join("ca.crt"), &AUTHORITY.certificate);
+        let ca_file = fixtures::replace_file(self.ca_file(), &AUTHORITY.certificate);
         format!(
             "push: {{contact: ops@chat.test, allowedHosts: {hosts:?}, caFile: '{}', {keys}}}\n",
             ca_file.display()
         )
+    }
+
+    pub(super) fn ca_file(&self) -> PathBuf {
+        self.ca_directory.path().join("ca.crt")
     }
 
     pub(super) fn device(&self, name: &str) -> Device {

@@ -77,7 +77,7 @@ pub fn push_input(input: &[u8]) {
     // Nothing is sent to an endpoint that the HTTP client rejects, such as a name with invalid Punycode.
     let Ok(url) = Url::parse(&text) else { return };
     assert_eq!(url.scheme(), "https");
-    // Like `service`, the authority omits the default port. It includes any credentials.
+    // `Url::authority` omits the default port, as `service` does, but includes any credentials in the URL.
     let is_allowed = match service.strip_prefix('*') {
         Some(suffix) => url.authority().ends_with(suffix) && !url.authority().contains('@'),
         None => url.authority() == service,

@@ -18,7 +18,8 @@ const MAX_FILE_BYTES: u64 = 1 << 30;
 pub const MAX_PUBLIC_URL_BYTES: usize = 128;
 
 pub const DEFAULT_CLEANUP_INTERVAL: Span = Span::from_secs(4 * 3_600);
-/// Upper bound for `cleanupInterval`. An unused file lasts at most two intervals, which must be less than a day.
+/// Upper bound for `cleanupInterval`. Deleting an unused file can take two intervals, and the documentation promises
+/// deletion within a day.
 pub const MAX_CLEANUP_INTERVAL: Span = Span::from_secs(11 * 3_600);
 
 /// Settings for file uploads. Set the same values on every node.
@@ -117,7 +118,8 @@ pub struct SizeLimits {
 /// An invalid value in [`Files`] or [`Push`](crate::push::Push).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidSetting {
-    /// The key below `files` or `push`, which is the same in the configuration file and in the ChatRoom.
+    /// The setting's key within the `files` or `push` section. The configuration file and the ChatRoom use the same
+    /// keys.
     pub key: &'static str,
     /// Describes the problem and how to fix it.
     pub problem: String,
@@ -175,8 +177,10 @@ pub struct FilesStatus {
     pub count: u64,
     /// Total size of the room's files, as counted against `maxTotalSize`.
     pub bytes: u64,
-    /// Number of files that the room inherited from the room that it was restored or copied from.
+    /// Number of inherited files, which were uploaded to the original room before this room was restored or copied
+    /// from it.
     pub inherited: u64,
-    /// The ID under which the room owns its files. It changes with every restore or copy.
+    /// The owner ID that the room records with each new file. A restored or copied room gets a new ID, so that it
+    /// does not delete the original room's files.
     pub owner_id: String,
 }

@@ -6,7 +6,8 @@
 //! node does the opposite.
 //!
 //! - Configuration: `config.rs`, `chat.rs`, `listeners.rs`, `connection_limits.rs`, `ports.rs`,
-//!   `sign_in_rules.rs`, `hooks.rs`, `files.rs`, `push.rs` and `history_size.rs`. Valid ranges are in `setting_ranges.rs`.
+//!   `sign_in_rules.rs`, `hooks.rs`, `files.rs`, `push.rs` and `history_size.rs`. Valid ranges are in
+//!   `setting_ranges.rs`.
 //! - Parsing the configuration: `text_encoding.rs`, `duration.rs` and `deny_unknown_fields.rs`. Error messages are in
 //!   `yaml.rs`.
 //! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `deletion.rs`,

@@ -22,7 +22,7 @@ pub const BROWSER_HOSTS: [&str; 5] = [
     "*.notify.windows.com",
 ];
 pub const HTTPS_PORT: u16 = 443;
-/// Maximum length of an endpoint. Edge has the longest, with about 500 bytes.
+/// Maximum length of an endpoint URL. Microsoft Edge uses the longest URLs, at about 500 bytes.
 pub const MAX_ENDPOINT_BYTES: usize = 2_048;
 pub const MAX_CONTACT_BYTES: usize = 256;
 /// Maximum number of entries in `allowedHosts`, and in `allowedNetworks`.
@@ -102,8 +102,8 @@ impl Authority {
         }
     }
 
-    /// Parses `HOST[:PORT]`. It rejects credentials, escapes and unusual spellings of IP addresses, so that the HTTP
-    /// client cannot arrive at a different host.
+    /// Parses `HOST[:PORT]`. Rejects credentials, percent-encoding and non-standard IP address notations, because the
+    /// HTTP client's URL parser could interpret them as a different host.
     fn parse(text: &str) -> Option<Self> {
         let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
             Some((host, port)) if !port.starts_with(['+', '0']) => (host, port.parse().ok()?),
@@ -198,7 +198,8 @@ impl Push {
         })
     }
 
-    /// Returns whether the node may connect to an address to which the name of a push service resolves.
+    /// Returns whether the node may connect to `address`, a resolved IP address of a push service. The address must
+    /// be public or in `allowedNetworks`.
     pub fn allows_address(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         is_public(address) || self.allowed_networks.iter().any(|network| network.contains(&address))

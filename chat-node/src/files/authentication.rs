@@ -1,4 +1,4 @@
-//! Finds the account of an upload from its `Authorization` header.
+//! Authenticates an upload request by its `Authorization` header.
 
 use std::{net::IpAddr, sync::Arc};
 

@@ -22,7 +22,8 @@ use crate::listeners::http::{self, Body};
 
 /// Time after which a download is aborted if the client or the storage makes no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// A file never changes, but a deleted file should not stay in a browser's cache for long.
+/// The `Cache-Control` header of downloads. Files are immutable, but `max-age` is short so that browsers do not keep
+/// showing a deleted file.
 const CACHE_CONTROL: &str = "private, max-age=3600";
 
 pub(super) async fn download(
@@ -32,7 +33,7 @@ pub(super) async fn download(
 ) -> Result<Response<Body>, RequestError> {
     let id_segment = route::subpath(head.uri.path()).and_then(|subpath| subpath.split('/').next());
     let file = id_segment.and_then(FileId::parse).ok_or(RequestError::NotFound)?;
-    // The cause mentions the bucket and the server, which an anonymous client must not learn.
+    // Return a generic message, because the storage error would reveal the bucket and server to anonymous clients.
     let storage_error = || {
         service.storage_failed.notify_one();
         RequestError::Storage("try again later".to_owned())
@@ -47,7 +48,8 @@ pub(super) async fn download(
 
     let request_header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
     let etag = format!("\"{file}\"");
-    // Check the stored type again, so that write access to the storage does not allow running scripts.
+    // Validate the stored content type again. Otherwise, an attacker with write access to the storage could have a
+    // file served as HTML or JavaScript.
     let content_type = media_type::choose(&info.content_type, "");
     let disposition = if content_type == media_type::DOWNLOAD { "attachment" } else { "inline" };
     let mut response = Response::builder()
@@ -86,7 +88,7 @@ pub(super) async fn download(
     Ok(response.body(body).expect("the headers are ASCII"))
 }
 
-/// Returns a body with a range of a file.
+/// Returns a response body that streams a byte range of a file.
 ///
 /// A separate task reads the storage, so that it can free `slot` when the client stops reading. After an error, the
 /// body is shorter than its `Content-Length`, which makes hyper close the connection.

@@ -9,7 +9,8 @@ use hyper::{
 
 use crate::listeners::http::{self, Body};
 
-/// The reason why a request failed. The message is shown to the user. Each `limit` is the configured text.
+/// The reason why a request failed. The message is shown to the user. The `limit` fields contain the size as written
+/// in the configuration, such as `25Mi`.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum RequestError {
     #[error("This room does not store files. An administrator can enable them with the setting `files`")]

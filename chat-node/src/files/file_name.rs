@@ -75,7 +75,7 @@ fn sanitize(path: &str) -> Option<String> {
     (!name.is_empty()).then(|| shorten(name, MAX_NAME_BYTES, str::len))
 }
 
-/// Removes characters before the extension until `length_of` the name is at most `max_bytes`.
+/// Truncates the stem of `name` so that the whole name fits in `max_bytes`, as measured by `length_of`.
 fn shorten(name: &str, max_bytes: usize, length_of: impl Fn(&str) -> usize) -> String {
     let dot = name.rfind('.').filter(|dot| name.len() - dot <= MAX_EXTENSION_BYTES);
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));

@@ -1,6 +1,7 @@
-//! Decides which files browsers may display. All other files are downloads.
+//! Decides which files browsers may display inline. All other files are served as attachments.
 
-/// The `Content-Type` of a download. Unlike the declared type, it cannot be loaded as a script or a style sheet.
+/// The `Content-Type` of files that are served as attachments. It replaces the type that the uploader declared, so
+/// that browsers cannot load the file as a script or a style sheet.
 pub(crate) const DOWNLOAD: &str = "application/octet-stream";
 const TEXT: &str = "text/plain";
 /// Maximum length of a charset's name (RFC 2978).
@@ -20,8 +21,8 @@ const INLINE_TYPES: [(&str, &[&str]); 10] = [
     (TEXT, &["txt", "log"]),
 ];
 
-/// Types for which the file name's extension decides: the defaults of clients that do not know the type, and
-/// common unregistered types.
+/// Declared media types that are ignored in favor of the file name's extension. The list contains the defaults that
+/// clients send for an unknown type, and common unregistered types.
 const UNSPECIFIC_TYPES: [&str; 5] =
     ["", DOWNLOAD, "application/x-www-form-urlencoded", "image/jpg", "text/x-log"];
 
@@ -49,7 +50,8 @@ fn parse_charset(parameter: &str) -> Option<&str> {
     (is_token && (1..=MAX_CHARSET_BYTES).contains(&charset.len())).then_some(charset)
 }
 
-/// Adds an extension to an image, video or audio file that has none. Clients recognize these by their URL.
+/// Adds an extension to the name of an image, video or audio file if the name has none. Clients detect media files by
+/// the extension in the URL.
 pub(super) fn with_extension(name: String, content_type: &str) -> String {
     match INLINE_TYPES.iter().find(|(media_type, _)| *media_type == content_type) {
         Some((_, extensions)) if !name.contains('.') => format!("{name}.{}", extensions[0]),

@@ -23,8 +23,8 @@ const DEFAULT_DIRECTORY: &str = "files";
 
 /// Monitors the storage. Never returns.
 ///
-/// The routine check only reads, because S3 charges ten times as much for a write. Writing is checked after the
-/// storage was opened, and after any failure.
+/// The periodic check only tests read access, because S3 charges about ten times as much for a write. Write access is
+/// tested when the storage is opened, and after any failure.
 pub(crate) async fn run(shared_state: Arc<SharedState>) {
     let service = &shared_state.files;
     let mut configs = shared_state.config.subscribe();

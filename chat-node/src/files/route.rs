@@ -74,7 +74,8 @@ pub(crate) async fn handle_request(
     let headers = response.headers_mut();
     headers.extend(SECURITY_HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
     if is_download {
-        // Downloads need no credentials. A browser's own video player sends the opaque origin of the sandbox.
+        // Allow any origin, because a browser's built-in video player sends requests from the opaque origin of the
+        // CSP sandbox. This is safe because downloads use no credentials.
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
     } else if let Some(origin) = origin.filter(|_| is_origin_allowed) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -1,7 +1,8 @@
 //! Stores files in S3 or in a directory.
 //!
-//! A file consists of the objects `ID/0`, `ID/1` and so on, and of `ID/info.json`, which is written last. S3's own
-//! multipart uploads would need 5 MiB of memory each, and a crash would leave parts that no listing shows.
+//! A file consists of the parts `ID/0`, `ID/1` and so on, and of `ID/info.json`, which is written last. S3 multipart
+//! uploads are not used: each upload would need a 5 MiB buffer, and a crash would leave orphaned parts that do not
+//! appear in object listings.
 
 use std::{collections::BTreeMap, fs, io, ops::Range, path::PathBuf, time::Duration};
 
@@ -20,7 +21,7 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt, local::LocalFileSyst
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-/// Size of each part of a file except the last. It belongs to the storage format.
+/// Size of each part of a file except the last. Changing this value breaks reads of existing files.
 pub(super) const PART_BYTES: u64 = 1 << 20;
 /// Size of one read from a directory. A download buffers up to three reads.
 const DIRECTORY_READ_BYTES: u64 = PART_BYTES / 4;
@@ -133,7 +134,8 @@ impl Storage {
     /// Deletes a complete or incomplete file. Succeeds if the file does not exist.
     pub(super) async fn delete(&self, file: FileId) -> Result<(), String> {
         if let Location::Directory(directory) = &self.location {
-            // `object_store` would leave the directory, and the temporary file of a write that a crash interrupted.
+            // Remove the file's directory directly. Deleting through `object_store` would leave behind the directory
+            // itself, and any temporary files from writes that were interrupted by a crash.
             let remove = async {
                 let path = directory.join(file.to_string());
                 // Stop serving the file before its parts disappear. If this fails, the next step reports why.
@@ -196,7 +198,8 @@ impl Storage {
         operation: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, String> {
         let checked_operation = async {
-            // `object_store` would recreate a directory that has disappeared, and report its files as deleted.
+            // Fail if the storage directory has disappeared. Otherwise, `object_store` would recreate the directory
+            // on a write, and report every file as not found on a read.
             if let Location::Directory(directory) = &self.location {
                 tokio::fs::metadata(directory).await.map_err(directory_error)?;
             }

@@ -33,7 +33,8 @@ use crate::{
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time without data after which an upload counts as interrupted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum time for which the body of a rejected upload is read. Browsers read the response only afterwards.
+/// Maximum time spent draining the body of a rejected upload. Browsers do not read the response until they have sent
+/// the whole body.
 pub(super) const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delays before the attempts to undo a failed upload. If all attempts fail, a later cleanup deletes the file.
 const UNDO_DELAYS_SECONDS: [u64; 6] = [0, 2, 5, 15, 60, 300];
@@ -47,7 +48,8 @@ pub(super) async fn upload(
     let (head, mut body) = request.into_parts();
     let (result, body) =
         match Upload::prepare(&head, body.size_hint().exact(), address, config, shared_state).await {
-            // This future is dropped if the client disconnects. A separate task lives on and can undo the upload.
+            // This future is dropped if the client disconnects. Run the upload in a separate task, so that it can
+            // still be rolled back in that case.
             Ok(upload) => tokio::spawn(async move { (upload.run(&mut body).await, body) })
                 .await
                 .map_err(|_| RequestError::shutting_down())?,

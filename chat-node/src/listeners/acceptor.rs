@@ -90,7 +90,7 @@ impl Acceptor {
                 runtime.spawn(accept_web(listener, Arc::clone(admission), Arc::new(context)));
             }
         }
-        // These tasks share their connections to S3 with the request handlers, and so their runtime.
+        // These tasks share an S3 connection pool with the request handlers, so they run on the same runtime.
         runtime.spawn(files::monitor::run(Arc::clone(shared_state)));
         runtime.spawn(files::cleanup::run(Arc::clone(shared_state)));
         let thread = std::thread::Builder::new().name("acceptor".to_owned()).spawn(move || {

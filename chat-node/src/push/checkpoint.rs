@@ -8,16 +8,17 @@ use std::{
 
 use chat_state::ids::Position;
 
-/// Maximum time for which an unfinished notification holds the checkpoint back. Without this limit, one failing
-/// endpoint would make a failover repeat many minutes of other users' pushes.
+/// Maximum time that a pending notification can prevent the checkpoint from advancing. Without this limit, one
+/// failing endpoint could stall the checkpoint for minutes, and a new leader would resend all pushes from that
+/// period.
 const MAX_HOLD: Duration = Duration::from_secs(30);
 /// Minimum interval between checkpoints after notifications were sent.
 const INTERVAL_AFTER_PUSHES: Duration = Duration::from_secs(1);
 /// Minimum interval between checkpoints while messages cause no notifications.
 const INTERVAL_WITHOUT_PUSHES: Duration = Duration::from_secs(30);
 
-/// Holds the checkpoint back until all of its clones are dropped. All notifications from one batch of
-/// messages own a clone.
+/// A guard that prevents the checkpoint from advancing past a batch of messages. Each notification from the batch
+/// owns a clone. The hold ends when all clones are dropped, or after [`MAX_HOLD`].
 #[derive(Clone, Default)]
 pub(super) struct CheckpointHold(Arc<()>);
 
@@ -28,7 +29,7 @@ struct UnfinishedBatch {
     read_at: Instant,
 }
 
-/// The progress of this node as the sender of pushes.
+/// Tracks how far this node has read each channel shard, and which batches still have pending notifications.
 pub(super) struct Progress {
     /// For each channel shard, the position up to which messages have been read.
     positions: Vec<Position>,

@@ -32,7 +32,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) type ClientWatch = watch::Receiver<Option<Arc<PushClient>>>;
 
 pub(super) struct PushService {
-    /// The allowed host that the service's endpoints match.
+    /// The entry in the host allowlist that matches this service's endpoints, such as `*.push.apple.com`.
     name: String,
     shared_state: Arc<SharedState>,
     client: ClientWatch,
@@ -63,7 +63,7 @@ impl PushService {
     }
 
     async fn empty_queue(self: Arc<Self>, subscription: SubscriptionId) {
-        // The backoff continues across notifications, until the service accepts one.
+        // The retry delay carries over to the next notification, and is reset only after a successful push.
         let mut retry_delay = FIRST_RETRY_DELAY;
         let mut is_gone = false;
         loop {

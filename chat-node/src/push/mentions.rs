@@ -19,7 +19,8 @@ pub(crate) struct Mentions {
     pub(crate) here: bool,
     /// Whether the text mentions `@channel`.
     pub(crate) channel: bool,
-    /// The case-folded words that can be names. A name does not need an at sign.
+    /// The case-folded words that may be nicks or account names. A name counts as a mention even without a leading
+    /// `@`.
     words: HashSet<String>,
 }
 
@@ -29,7 +30,8 @@ impl Mentions {
         let prose = prose::extract(&formatting::plain_text(text));
         let mut mentions = Self::default();
         for word in standalone_words(&prose) {
-            // A nick may contain brackets and hyphens, but around a word they usually belong to the sentence.
+            // A nick may contain brackets and hyphens, but at the start or end of a word they are usually
+            // punctuation.
             let trimmed = word.text.trim_start_matches(['[', '{', '-']).trim_end_matches([']', '}', '-']);
             mentions.here |= word.has_at_sign && trimmed == "here";
             mentions.channel |= word.has_at_sign && trimmed == "channel";

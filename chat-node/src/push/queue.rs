@@ -12,9 +12,10 @@ use tokio::time::Instant;
 
 use super::checkpoint::CheckpointHold;
 
-/// Maximum number of notifications that wait for one subscription.
+/// Maximum number of queued notifications per subscription.
 const MAX_PER_SUBSCRIPTION: usize = 100;
-/// Limit on the notifications that wait for one push service. Beyond it, a queue grows only if it is empty.
+/// Soft limit on the number of queued notifications per push service. At the limit, a new notification replaces an
+/// older notification of the same subscription. An empty queue still accepts one notification.
 const MAX_PER_SERVICE: usize = 4_096;
 
 /// A message that is to be pushed to one account.
@@ -22,7 +23,8 @@ const MAX_PER_SERVICE: usize = 4_096;
 pub(super) struct Notification {
     pub(super) message: Arc<PushMessage>,
     pub(super) payload: Arc<[u8]>,
-    /// The time at which the message became unread. It is earlier than the message's own time for some edits.
+    /// The timestamp that is compared with the account's read marker to decide whether the message is unread. For an
+    /// edit, this can be the time of an earlier version of the message.
     pub(super) unread_at_ms: u64,
     /// The earliest time for the first attempt.
     pub(super) due_at: Instant,
@@ -61,7 +63,8 @@ impl Queues {
         let is_full =
             queue.len() >= MAX_PER_SUBSCRIPTION || (self.total >= MAX_PER_SERVICE && !queue.is_empty());
         if is_full {
-            // A flood in one conversation must not displace the notifications of the others.
+            // Prefer to drop the oldest notification of the same conversation, so that a flood in one conversation
+            // does not evict the notifications of other conversations.
             let conversation = notification.message.conversation;
             queue.remove(
                 queue.iter().position(|queued| queued.message.conversation == conversation).unwrap_or(0),

@@ -8,7 +8,7 @@ use ring::{
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair},
 };
 
-/// Lifetime of a token. The maximum is a day, so half a day tolerates wrong clocks in both directions.
+/// Lifetime of a VAPID token. RFC 8292 allows at most 24 hours, so 12 hours tolerates clock skew in either direction.
 const TOKEN_LIFETIME_SECONDS: u64 = 12 * 3_600;
 
 pub(super) fn generate_key() -> VapidKey {

@@ -62,7 +62,8 @@ pub(crate) async fn drain(
     tracing::info!(connections, per_second_and_worker = per_second, "draining");
     shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second });
 
-    // File transfers may finish too, but a slow transfer must leave time for flushing the log archive.
+    // Also wait for file transfers, but for at most half of the drain time, so that a slow transfer leaves time to
+    // flush the log archive.
     let transfers_end = Instant::now() + time / 2;
     let has_transfers = || shared_state.files.has_transfers() && Instant::now() < transfers_end;
     while (shared_state.worker_pool.connections() > 0 || has_transfers()) && Instant::now() < end {

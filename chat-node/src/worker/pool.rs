@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// Timeout for committing a change to the file list. It outlasts a leader election.
+/// Timeout for committing a change to the file list. It is long enough to cover a leader election.
 pub(crate) const FILE_COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An accepted client connection that has not been registered with a worker yet.

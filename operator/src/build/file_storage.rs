@@ -21,7 +21,8 @@ pub(super) const CA_VOLUME: &str = "chat-file-ca";
 
 /// Returns whether `pod` has the volumes and the ServiceAccount that the room's file storage needs.
 ///
-/// Nodes reload a new `spec.files` at once, but get these parts only when the rollout replaces their pods.
+/// Nodes reload a changed `spec.files` without a restart, but the volumes and the ServiceAccount change only when the
+/// rollout replaces the pods.
 pub(crate) fn is_accessible_from(pod: &Pod, room: &Room) -> bool {
     let Some(spec) = &pod.spec else { return false };
     let has_volume = |needed: Volume| {
@@ -47,8 +48,8 @@ pub(super) fn service_account(room: &Room) -> Option<String> {
     }
 }
 
-/// Returns the volumes and mounts for the file storage. Secrets and ConfigMaps are optional, so that the chat
-/// continues without them.
+/// Returns the volumes and mounts for the file storage. Secret and ConfigMap volumes are marked optional, so that the
+/// pods can start even if those objects are missing.
 pub(super) fn mounted_volumes(room: &Room) -> Vec<MountedVolume> {
     match &room.file_storage {
         None => Vec::new(),

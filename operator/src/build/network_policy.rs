@@ -1,9 +1,9 @@
 //! NetworkPolicy of the chat nodes.
 //!
-//! The client ports are open to everyone. Only the operator and backup pods may connect to the admin and
-//! control ports. Egress is limited to DNS, and to the store or the node's peers. An external store, an
-//! identity provider or an S3 server for files can be anywhere, so each allows all TCP egress. Push
-//! notifications allow HTTPS to public addresses.
+//! The client ports are open to everyone. Only the operator and backup pods may connect to the admin and control
+//! ports. Egress is limited to DNS, and to the store or the node's peers. All TCP egress is allowed if the room uses
+//! an external store, an identity provider, S3 for files or a private push service, because the addresses of those
+//! servers are unknown. Otherwise, enabling push notifications allows HTTPS to public addresses.
 //!
 //! Probes come from the Kubernetes node itself, which every policy engine allows.
 
@@ -92,7 +92,8 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
         // The host and port are in a Secret that only the nodes read.
         RoomMode::Stateless(Store::External(_)) => to_any_tcp_port(),
     };
-    // These servers may run in the cluster, where their pods can listen on another port than their URL has.
+    // An identity provider or S3 server may run behind a Service whose target port differs from the port in the URL,
+    // so egress cannot be restricted by port.
     let uses_other_servers =
         room.identity_provider.is_some() || matches!(room.file_storage, Some(FileStorage::S3(_)));
     let built_in = [to_name_servers(), to_log].into_iter().chain(uses_other_servers.then(to_any_tcp_port));
@@ -100,13 +101,15 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
     built_in.chain(to_push).chain(room.network_policy.egress.iter().cloned()).collect()
 }
 
-/// Returns the egress to push services. A NetworkPolicy cannot match host names, so the nodes enforce those.
+/// Returns the egress rule for push services. A NetworkPolicy cannot match host names, so the chat nodes enforce the
+/// host allowlist themselves.
 fn to_push_services(config: &Push) -> NetworkPolicyEgressRule {
     let hosts: Vec<_> =
         config.allowed_hosts.iter().filter_map(|host| Authority::parse_pattern(host)).collect();
     let has_private_host =
         hosts.iter().filter_map(Authority::address).any(|address| !config.allows_address(address));
-    // A private address may be that of a Service, whose pods have other addresses and ports.
+    // A private address may be a Service's cluster IP. The policy would have to match the addresses and ports of the
+    // Service's pods, which are unknown.
     if has_private_host || !config.allowed_networks.is_empty() {
         return to_any_tcp_port();
     }

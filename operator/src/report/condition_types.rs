@@ -72,7 +72,8 @@ pub const RESTORED: &str = "Restored";
 /// Condition type that reports whether the chat nodes can use the storage of uploaded files. The condition is
 /// present while `spec.files` is set.
 pub const FILES_AVAILABLE: &str = "FilesAvailable";
-/// Condition type that is set while the room cannot or may not delete some unused files.
+/// Condition type that is set while the file cleanup is failing, or while the room has inherited files that it is not
+/// allowed to delete.
 pub const FILE_CLEANUP_BLOCKED: &str = "FileCleanupBlocked";
 
 pub const BACKUP_STORED: &str = "BackupStored";

@@ -27,7 +27,7 @@ use crate::{
     validate::Room,
 };
 
-/// Usage of `maxTotalSize` from which the room reports that it is running out of space.
+/// Percentage of `maxTotalSize` at which the room starts to report low space.
 const LOW_SPACE_PERCENT: u64 = 90;
 
 /// Returns the `FilesAvailable` condition of a room with `spec.files`. `room` is `None` if the spec is invalid.
@@ -51,7 +51,8 @@ pub(super) fn available_condition(
     Some(RoomCondition { type_: condition_types::FILES_AVAILABLE, status, detail })
 }
 
-/// Returns the `FileCleanupBlocked` condition if the room retains files that are no longer used.
+/// Returns the `FileCleanupBlocked` condition if the latest cleanup failed, or if the room has inherited files that
+/// it has not adopted.
 ///
 /// While no node reports on the files, the previous condition is retained.
 pub(super) fn cleanup_blocked_condition(

@@ -24,7 +24,8 @@ pub enum FileStorage {
 }
 
 impl FileStorage {
-    /// Returns `None` if the room has no files, or if its PVC would prevent the pods from starting.
+    /// Returns the storage that the pods should use. Returns `None` if `spec.files` is not set, or if mounting the
+    /// PVC would prevent the pods from starting.
     pub(super) fn from_spec(files: Option<&api::Files>, observed: &Observed) -> Option<Self> {
         let files = files?;
         let Some(volume) = &files.volume else { return files.s3.clone().map(Self::S3) };
@@ -77,7 +78,7 @@ pub(super) fn files_config(
         max_total_size,
         cleanup_interval: contract::files::DEFAULT_CLEANUP_INTERVAL,
         suspend_cleanup: DataRecord::from_room(chat_room, &observed.objects).loss.is_some(),
-        // The room's identity is unsuitable, because a copy of the room inherits it.
+        // Use the UID instead of the room's identity, because a copy of the room has the same identity.
         instance: chat_room.uid(),
         adopt_inherited,
     };

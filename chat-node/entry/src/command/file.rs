@@ -34,7 +34,7 @@ impl fmt::Display for FileId {
 pub struct FileOwner(pub u64);
 
 impl fmt::Display for FileOwner {
-    /// The prefix prevents YAML from reading the ID as a number.
+    /// Formats the ID in hexadecimal. The `room-` prefix prevents YAML parsers from reading the ID as a number.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "room-{:016x}", self.0)
     }
@@ -42,7 +42,7 @@ impl fmt::Display for FileOwner {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileCommand {
-    /// Lists a file and reserves its space, before any of its content is stored.
+    /// Adds a file to the file list and reserves its space, before any of its content is stored.
     Reserve(FileReservation),
     /// Records that a file is completely stored. `bytes` may be less than the reserved size.
     Complete { file: FileId, bytes: u64 },

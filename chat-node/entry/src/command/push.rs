@@ -8,7 +8,7 @@ use crate::ids::{AccountNumber, FeatureLevel, Position};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushCommand {
-    /// Sets the room's key, unless the room already has one.
+    /// Sets the room's VAPID key, unless the room already has one.
     SetKey(Arc<VapidKey>),
     /// Adds a subscription to the requesting user's account, or replaces the subscription with the same endpoint.
     ///

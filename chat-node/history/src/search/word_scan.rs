@@ -48,7 +48,8 @@ impl SegmentStore {
             while let Some(step) = steps.pop() {
                 let chunk = &step.chunk;
                 match step.read(self, &request).map_err(|error| chunk.handle_read_failure(self, error))? {
-                    // An outdated word index is still complete for ASCII words, so `unlisted` has no match.
+                    // Even an outdated word index contains all ASCII words, so the `unlisted` blocks cannot contain
+                    // `word`.
                     StepOutput::Blocks { candidates, unlisted: _ } => {
                         for block in candidates {
                             steps.push(SearchStep { chunk: Arc::clone(chunk), block: Some(block.slice) });

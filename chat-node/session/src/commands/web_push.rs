@@ -12,9 +12,11 @@ use chat_state::{
 use crate::{connection::pending_commands::PendingKind, request::Request, storage_quota::StoredItem};
 
 const COMMAND: &str = "WEBPUSH";
-/// Tag that carries the endpoint if its parameter is `*`. Edge's endpoints are too long for an IRC parameter.
+/// Message tag that carries the endpoint URL when the endpoint parameter is `*`. Microsoft Edge's endpoint URLs are
+/// too long for an IRC parameter.
 const ENDPOINT_TAG: &str = "chatroom.dev/endpoint";
-/// Maximum length of an endpoint that a FAIL repeats. A longer endpoint would displace the description.
+/// Maximum length of an endpoint URL that is echoed in a `FAIL WEBPUSH` reply. A longer URL is replaced with `*`, so
+/// that the error description still fits in the IRC line.
 const MAX_QUOTED_ENDPOINT_BYTES: usize = 280;
 /// Length of an uncompressed P-256 point.
 const PUBLIC_KEY_BYTES: usize = 65;

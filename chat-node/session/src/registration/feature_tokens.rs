@@ -19,7 +19,8 @@ impl FeatureTokens {
         tokens
     }
 
-    /// Returns the tokens that tell a client about the changes since `previous`.
+    /// Returns the tokens of all enabled features, and a negated token (`-NAME`) for each token that has been removed
+    /// since `previous`.
     fn changes_since(&self, previous: &Self) -> Isupport {
         let mut tokens = Isupport::new();
         for ((name, value), (_, previous_value)) in self.0.iter().zip(&previous.0) {
@@ -57,7 +58,7 @@ impl Worker {
 }
 
 impl<Who> Request<'_, Who> {
-    /// Sends the tokens of the features that are on, and removes those that only `previous` has.
+    /// Sends the tokens of all enabled features, and negates the tokens in `previous` that no longer apply.
     pub(crate) fn send_feature_tokens(&mut self, previous: &FeatureTokens) {
         let tokens = self.worker.feature_tokens().changes_since(previous);
         if !tokens.tokens().is_empty() {

@@ -1,9 +1,8 @@
 //! Connection registration: CAP, followed by NICK, USER and PASS, or by RESUME instead of those three.
 //!
 //! `capabilities.rs` negotiates capabilities, `open_session.rs` requests the session from the directory shard, and
-//! `welcome.rs` sends the welcome numerics and ISUPPORT, and `feature_tokens.rs` the tokens that can change later.
-//! `operator_reserve.rs` admits server operators to a
-//! full node.
+//! `welcome.rs` sends the welcome numerics and ISUPPORT. `feature_tokens.rs` updates the ISUPPORT tokens that can
+//! change after registration. `operator_reserve.rs` admits server operators to a full node.
 
 mod capabilities;
 mod early_account;

@@ -77,8 +77,8 @@ impl<Who> Request<'_, Who> {
         text: &str,
     ) {
         let connection = self.connection();
-        // The UTF8ONLY specification defines `INVALID_UTF8` for all clients, regardless of capabilities.
-        // Every client that sends WEBPUSH knows its replies.
+        // The UTF8ONLY specification defines `INVALID_UTF8` for all clients, regardless of capabilities. Likewise, a
+        // client that sends `WEBPUSH` is assumed to understand `FAIL WEBPUSH`.
         let understood = connection.has(Capability::StandardReplies)
             || code == "INVALID_UTF8"
             || command == "WEBPUSH"

@@ -296,7 +296,8 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Returns the salt and iteration count of an account's password, or plausible values if it has none.
+    /// Returns the salt and iteration count of an account's password. If the account does not exist or has no
+    /// password, returns fake values to prevent account enumeration.
     pub(super) fn password_parameters(&self, account: &str) -> ([u8; 16], u32) {
         match self.directory().account(account).and_then(|account| account.password.as_ref()) {
             Some(password) => (password.salt, password.iterations),

@@ -10,7 +10,8 @@ use crate::{
     worker::{Worker, token_job::ProviderUser},
 };
 
-/// The credentials of an HTTP request, after the I/O layer has done the slow part of their verification.
+/// The credentials of an HTTP request. The I/O layer has already hashed the password or verified the identity
+/// provider's token.
 pub enum HttpCredentials {
     /// An account name, and a password that was hashed with [`Worker::http_password_parameters`].
     Password { account: String, keys: PasswordKeys },
@@ -25,7 +26,7 @@ pub enum HttpCredentials {
 pub enum HttpAuthError {
     WrongCredentials(String),
     TooManyAttempts(String),
-    /// Retrying with another password would not help.
+    /// Access is denied for a reason other than a wrong password, such as a ban or an expired session.
     Forbidden(String),
 }
 
@@ -48,7 +49,7 @@ impl Worker {
         Ok(self.password_parameters(account))
     }
 
-    /// Returns the account that a request from `host` belongs to.
+    /// Authenticates an HTTP request from `host`, and returns the account's number. Rejects guests and banned users.
     pub fn authenticate_http(
         &mut self,
         host: &str,

@@ -142,8 +142,8 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Returns whether the sign-in rules admit a token's claims. If the claims that are `recorded` for the account
-    /// are newer, they must be admitted too, so that an old token cannot bring back revoked access.
+    /// Returns whether the claims of the `presented` token satisfy the sign-in rules. If the account's `recorded`
+    /// claims are newer, they must satisfy the rules too, so that an old token cannot restore revoked access.
     pub(super) fn admits_attestation(&self, presented: &Attestation, recorded: Option<&Attestation>) -> bool {
         let rules = &self.config.sign_in_rules;
         let newer = recorded.filter(|recorded| recorded.issued_at_s > presented.issued_at_s);

@@ -1,4 +1,5 @@
-//! The session layer's part of sending Web Push: the check before each attempt, and the sender's log commands.
+//! Web Push support in the session layer: authorizes each delivery attempt, and proposes log commands for the push
+//! thread.
 
 use std::sync::Arc;
 
@@ -100,7 +101,8 @@ impl Worker {
         })
     }
 
-    /// Returns whether an account may read a message. For a channel, it must be a member, or be able to rejoin.
+    /// Returns whether an account may read a message. For a channel message, the account must be a member of the
+    /// channel or be allowed to rejoin it.
     fn may_read(
         &self,
         account: &Account,

@@ -22,8 +22,8 @@ use contract::config::ChatLimits;
 
 use crate::{commands::invite::INVITE_TAG, lines::statusmsg_prefix, worker::Worker};
 
-/// Number of events and accounts after which a batch ends, because the worker's clients wait while it is built.
-/// The accounts of one channel are never split between batches.
+/// Soft limit on the total number of events and accounts examined for one batch. Building a batch blocks the worker.
+/// A batch can exceed the limit, because all accounts of a channel are examined together.
 const MAX_BATCH_WORK: usize = 1_000;
 
 /// A text message that may cause push notifications.
@@ -60,8 +60,8 @@ impl PushMessage {
         }
     }
 
-    /// Returns the channel to which this message invites. Every invitation of an account is stored as a direct
-    /// message.
+    /// Returns the channel name if this message is an invitation. An invitation sent to an account is stored as a
+    /// direct `NOTICE`.
     pub fn invited_channel(&self) -> Option<String> {
         let is_direct_notice = self.channel_name.is_none() && self.content.kind == MessageKind::Notice;
         self.tag(INVITE_TAG).filter(|channel| {
@@ -93,7 +93,8 @@ impl PushMessage {
         Some(level)
     }
 
-    /// Returns the names under which a recipient knows the conversation: the channel, or the author's nick and account.
+    /// Returns the names that identify the conversation in a recipient's preferences and read markers. These are the
+    /// channel name or, for a direct message, the author's nick and account name.
     pub(super) fn conversation_names(&self) -> impl Iterator<Item = &str> {
         let names = match &self.channel_name {
             Some(channel) => [Some(&**channel), None],
@@ -112,17 +113,17 @@ pub struct PushRecipient {
     /// The case-folded account name and nicks by which a message can mention the account.
     pub names: Vec<String>,
     pub preferences: Option<Arc<BTreeSet<Preference>>>,
-    /// Whether the account has a connected client, on which it may be reading.
+    /// Whether the account has a connected client. If so, the user may already be reading the conversation.
     pub is_connected: bool,
     /// Whether the account is connected and not away, so that `@here` addresses it.
     pub is_active: bool,
     pub targets: Vec<Arc<PushTarget>>,
 }
 
-/// A new message, with what is needed to decide whom it notifies.
+/// A new message, and the data needed to decide which accounts to notify.
 pub struct PushCandidate {
     pub message: PushMessage,
-    /// The query for the message that this message replies to.
+    /// The history query that fetches the parent message, if this message is a reply.
     pub parent_query: Option<Query>,
     pub recipients: Arc<[PushRecipient]>,
 }

@@ -57,7 +57,8 @@ fn match_inline_code(previous: Option<char>, text: &str) -> Option<(&str, &str)>
     (opening.len() <= FENCE.len() && closing == opening).then_some((" ", rest))
 }
 
-/// Matches the target of `[label](target)`, which text may follow without a space.
+/// Matches the `](target)` part of a Markdown link. Unlike a bare URL, the target ends at the closing parenthesis
+/// even if no space follows.
 fn match_link_target(text: &str) -> Option<(&str, &str)> {
     let target = text.strip_prefix("](")?;
     let rest = target.strip_prefix("https://").or_else(|| target.strip_prefix("http://"))?;

@@ -38,8 +38,8 @@ pub(super) fn is_space(c: char) -> bool {
     (c.is_whitespace() && c != '\u{85}') || c == '\u{feff}'
 }
 
-/// Returns whether a character continues a name. Names are ASCII, so a letter of a script other than Latin starts a
-/// new word. Chinese, Japanese, Korean and Thai put no space after a name.
+/// Returns whether a character counts as part of a word when matching names. Non-Latin letters are word boundaries,
+/// because names are ASCII, and Chinese, Japanese, Korean and Thai text has no space after a name.
 pub(super) fn is_nick_character(c: char) -> bool {
     let is_nick_punctuation = matches!(c, '[' | ']' | '\\' | '`' | '_' | '^' | '{' | '|' | '}' | '-');
     let is_combining_accent = matches!(c, '\u{300}'..='\u{36f}');

@@ -114,7 +114,8 @@ impl ChannelShard {
     ) -> bool {
         let subject = self.mask_subject(prefix, Some(identity));
         let exemptions = self.account_exemptions(entrant.account, channel.id);
-        // An offline account has no user ID. `HOOK` stands in for one, because it never has an invitation.
+        // An offline account has no user ID. `UserId::HOOK` is a safe placeholder, because that ID is never invited
+        // to a channel.
         let admission = self.check_admission(channel, (UserId::HOOK, &subject), exemptions, Some(entrant));
         self.has_account_channel(entrant.account, channel.id)
             && matches!(admission, Ok(()) | Err(Refusal::ChannelFull))

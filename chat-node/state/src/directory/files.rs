@@ -12,7 +12,7 @@ use crate::{
     shared_map::SharedMap,
 };
 
-/// Minimum size that a file counts against the quotas, so that the quotas also limit the number of files.
+/// Minimum size charged to the quotas for each file, so that the quotas also limit the number of files.
 const MIN_CHARGED_BYTES: u64 = 64 << 10;
 /// Maximum number of files in a room. Each takes about 50 bytes in every replica.
 pub const MAX_FILES: usize = 1_000_000;
@@ -21,7 +21,8 @@ pub const MAX_FILES: usize = 1_000_000;
 pub struct ListedFile {
     pub uploader: AccountNumber,
     pub owner: FileOwner,
-    /// When the upload was completed or, until then, when it started. In Unix milliseconds.
+    /// The time at which the upload completed, in Unix milliseconds. For an unfinished upload, this is the start
+    /// time.
     pub uploaded_at_ms: u64,
     /// The size that counts against the quotas.
     charged_bytes: u64,
@@ -50,7 +51,8 @@ impl FileTotals {
         self.count_by_owner.values().sum()
     }
 
-    /// Returns the ID under which this room owns files. `instance` is the configured `files.instance`.
+    /// Returns this room's owner ID, which is a hash of the restored lineage and `instance` (the `files.instance`
+    /// setting).
     pub fn owner(&self, instance: Option<&str>) -> FileOwner {
         let lineage = self.restored_lineage.map_or(0, |lineage| lineage.0);
         let hash =
@@ -58,7 +60,7 @@ impl FileTotals {
         FileOwner(u64::from_le_bytes(*hash.finalize().first_chunk().expect("a SHA-256 hash has 32 bytes")))
     }
 
-    /// Returns the number of files that belong to other rooms than `owner`.
+    /// Returns the number of files whose owner ID differs from `owner`.
     pub fn inherited_count(&self, owner: FileOwner) -> u64 {
         self.count() - self.count_by_owner.get(&owner).unwrap_or(&0)
     }

@@ -17,7 +17,7 @@ use crate::{
 
 /// Maximum number of subscriptions of one account.
 pub const MAX_PUSH_SUBSCRIPTIONS: usize = 10;
-/// Time after its latest registration at which a subscription without a device token expires.
+/// Lifetime of a subscription that has no device token, measured from its latest registration.
 const LIFETIME_WITHOUT_DEVICE_MS: u64 = 30 * 86_400_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,7 +38,8 @@ pub struct PushSubscription {
     pub prefix: Arc<str>,
     /// The subscriber's real IP address, if `prefix` has a hidden host.
     pub address: Option<Arc<str>>,
-    /// The device token with which the subscription ends. `None` for a client that does not use such tokens.
+    /// The token of the device that subscribed. The subscription ends when this token expires or is revoked. `None`
+    /// if the client does not use device tokens.
     device: Option<TokenHash>,
     registered_at_ms: u64,
 }
@@ -70,7 +71,8 @@ impl Directory {
         self.accounts.push.key.as_ref()
     }
 
-    /// Returns the positions of the latest [`PushCommand::Checkpoint`]. The list is empty before the first.
+    /// Returns the positions of the latest [`PushCommand::Checkpoint`], or an empty slice if there is no checkpoint
+    /// yet.
     pub fn push_checkpoint(&self) -> &[Position] {
         &self.accounts.push.checkpoint
     }

@@ -279,7 +279,8 @@ impl Directory {
         self.accounts.push.remove_session(id);
     }
 
-    /// Reverses [`Self::insert_session`]. The session retains its device token, because a resume reinserts it.
+    /// Removes and returns a session, reversing [`Self::insert_session`]. Unlike [`Self::remove_session`], this
+    /// retains the record of the session's device token, so that a resumed session stays linked to its device.
     fn take_session(&mut self, id: SessionId) -> Option<Session> {
         let session = self.state.sessions.remove(&id)?;
         for token in session.tokens() {

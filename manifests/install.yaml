@@ -1135,8 +1135,8 @@ spec:
                 properties:
                   adoptInherited:
                     description: |-
-                      Allows a restored or recreated room to delete the files that it inherited, once they are unused. The
-                      FileCleanupBlocked condition shows the value. Set it only if the original room and its other copies are
+                      Allows a restored or recreated room to delete the files that it inherited, once they are unused. Set it
+                      to the ID in the FileCleanupBlocked condition, and only if the original room and its other copies are
                       gone, because they would lose those files too.
                     maxLength: 200
                     minLength: 1
@@ -1260,7 +1260,7 @@ spec:
                       secretName:
                         description: |-
                           Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It must not be the Secret
-                          of the backups. The chat nodes start without it, and reload it when it changes.
+                          of the backups. The chat nodes start even if the Secret is missing, and reload it when it changes.
                         maxLength: 253
                         minLength: 1
                         type: string

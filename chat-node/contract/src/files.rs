@@ -45,8 +45,8 @@ pub struct Files {
     /// Maximum total size of the room's files.
     #[serde(default = "default_max_total_size")]
     pub max_total_size: String,
-    /// Interval between cleanups, which delete the files that their uploader's messages no longer link to. A new
-    /// file is retained for at least this long, so that its uploader has time to share it.
+    /// Interval between cleanups. A cleanup deletes a file if no message from its uploader links to it. A new file is
+    /// retained for at least this long, so that its uploader has time to share it.
     #[serde(default = "default_cleanup_interval")]
     pub cleanup_interval: Span,
     /// Whether cleanups are suspended, so that no file is deleted. The operator sets it while the room has lost
@@ -54,13 +54,14 @@ pub struct Files {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub suspend_cleanup: bool,
-    /// Text that distinguishes this room from copies of its volumes or its store. Files that were uploaded under
-    /// another value, or before a restore, are inherited files, which the room never deletes. The operator sets it
-    /// to the ChatRoom's UID.
+    /// Unique ID that distinguishes this room from rooms that were started from a copy of its volumes or store. Files
+    /// that were uploaded under a different ID, or before a restore, are inherited. The room deletes them only after
+    /// `adoptInherited` is set. The operator uses the ChatRoom's UID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<String>,
-    /// Confirms that no other room uses the inherited files, so that this room may delete them once they are
-    /// unused. To confirm, set it to `files.ownerId` from the node's status. The value has no effect in a later copy.
+    /// Allows this room to delete inherited files once they are unused. Set it to `files.ownerId` from the node's
+    /// status, and only if no other room uses those files. A room that is later restored or copied from this room gets
+    /// a new owner ID, so it needs its own confirmation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt_inherited: Option<String>,
 }

@@ -24,8 +24,9 @@ use tokio::{
 use crate::{admin::shared_state::SharedState, backup::route::wait_until_caught_up};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum delay before a node's first cleanup, and before the retry of a failed cleanup. It is short enough for
-/// nodes that restart often, and long enough for the operator to suspend cleanups after a data loss.
+/// Maximum delay before a node's first cleanup, and before the retry of a failed cleanup. It is short enough that
+/// frequently restarted nodes still run cleanups, and long enough for the operator to suspend cleanups after a data
+/// loss.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(600);
 /// Time after which the result of a scan is discarded, because an unused file may have been shared since.
 const MAX_SCAN_AGE: Duration = Duration::from_secs(120);
@@ -136,7 +137,8 @@ async fn find_unused_files(
     scan.await.map_err(|error| error.to_string())?
 }
 
-/// Removes the files that their uploader has shared from `candidates`, which maps files to their uploaders.
+/// Removes a file from `candidates` if a message from its uploader links to it. `candidates` maps files to their
+/// uploaders.
 fn exclude_shared_files(
     candidates: &mut BTreeMap<FileId, AccountNumber>,
     room: &RoomSnapshot,
@@ -171,7 +173,7 @@ fn linked_files(text: &str) -> Vec<FileId> {
 async fn commit(shared_state: &SharedState, command: FileCommand) -> Result<(), String> {
     shared_state.worker_pool.commit_file_command(command).await.map_err(|error| match error {
         FileCommandError::Unavailable(reason) => reason,
-        // Only the commands of an upload have a reason to be rejected.
+        // This is unexpected, because the file list accepts `Remove` and `Adopt` unconditionally.
         FileCommandError::Refused(refusal) => format!(
             "the room's list of files was not updated (code {refusal:?}). The cleanup will be retried. If this \
              error persists, report it as a bug"

@@ -33,7 +33,7 @@ pub(super) enum SendError {
     /// The subscription no longer exists.
     Gone,
     Blocked(String),
-    /// A retry would fail too.
+    /// A permanent failure, which is not retried.
     Rejected(String),
     Temporary {
         cause: String,

@@ -149,7 +149,7 @@ impl Dispatcher {
                 let mut has_notifications = false;
                 for candidate in batch.candidates {
                     has_notifications |= self.dispatch(candidate, &view.config, &hold).await;
-                    // The requests to the push services run on the same thread.
+                    // Yield to the delivery tasks, which run on the same thread.
                     task::yield_now().await;
                 }
                 progress.advance(index, batch.position, has_notifications.then_some(&hold), Instant::now());
@@ -177,7 +177,7 @@ impl Dispatcher {
             return false;
         }
         let payload = payload::encode(&message, facts.original);
-        // The payload has the part of the text that is needed, so the queues need not retain a long text.
+        // Drop the text to save memory in the queues. The payload already contains a truncated copy.
         let content = Arc::new(Message { text: String::new(), ..Message::clone(&message.content) });
         let message = Arc::new(PushMessage { content, ..message });
         for (recipient, unread_at_ms) in notified {

@@ -16,9 +16,9 @@ use chat_state::{
 
 use super::mentions::Mentions;
 
-/// Tag of an edit that lists the msgids of the earlier versions, oldest first.
+/// Tag on an edit. Its value lists the msgids of the earlier versions, oldest first.
 pub(super) const REPLACES_TAG: &str = "+chatroom.dev/replaces";
-/// Tag of an edit that has the time of the first version.
+/// Tag on an edit. Its value is the timestamp of the original message.
 const WRITTEN_TAG: &str = "+chatroom.dev/written";
 /// Number of messages that are remembered in case they are edited.
 const MAX_RECENT_MESSAGES: usize = 10_000;
@@ -32,9 +32,10 @@ struct Version {
     time_ms: u64,
     /// The recipients whose name the text mentions.
     mentioned: BTreeSet<AccountNumber>,
-    /// Whether the text has an effective `@channel`.
+    /// Whether the text mentions `@channel` and the message is allowed to broadcast.
     addresses_channel: bool,
-    /// If the text has an effective `@here`, the recipients who were active.
+    /// The recipients who were active when this version was processed. `None` unless the text mentions `@here` and
+    /// the message is allowed to broadcast.
     active_for_here: Option<BTreeSet<AccountNumber>>,
 }
 
@@ -67,7 +68,8 @@ impl Version {
     }
 }
 
-/// Remembers whom the latest messages addressed, because an edit deletes the earlier version from the history.
+/// A bounded cache of the accounts that recent messages addressed. An edit deletes the earlier version from the
+/// history, so only this cache shows whether the edit adds a mention.
 #[derive(Default)]
 pub(super) struct RecentMessages {
     versions: HashMap<MsgId, Arc<Version>>,
@@ -76,7 +78,8 @@ pub(super) struct RecentMessages {
 }
 
 impl RecentMessages {
-    /// Collects the facts about a new message, and remembers it. `parent_author` wrote the message that it replies to.
+    /// Analyzes a new message and caches the result. If the message is a reply, `parent_author` is the author of its
+    /// parent.
     pub(super) fn analyze<'a>(
         &mut self,
         message: &'a PushMessage,
@@ -138,7 +141,7 @@ pub(super) struct MessageFacts<'a> {
     written_at_ms: u64,
     parent_author: Option<PersonId>,
     is_invitation: bool,
-    /// The known versions, oldest first. The last is the message itself.
+    /// The earlier versions that are still in [`RecentMessages`], oldest first, followed by the current version.
     versions: Vec<Arc<Version>>,
 }
 

@@ -48,8 +48,8 @@ pub struct Files {
     #[schemars(pattern(SIZE_PATTERN))]
     pub max_total_size: String,
 
-    /// Allows a restored or recreated room to delete the files that it inherited, once they are unused. The
-    /// FileCleanupBlocked condition shows the value. Set it only if the original room and its other copies are
+    /// Allows a restored or recreated room to delete the files that it inherited, once they are unused. Set it
+    /// to the ID in the FileCleanupBlocked condition, and only if the original room and its other copies are
     /// gone, because they would lose those files too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 200))]
@@ -88,7 +88,7 @@ pub struct FileBucket {
     pub region: Option<String>,
 
     /// Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It must not be the Secret
-    /// of the backups. The chat nodes start without it, and reload it when it changes.
+    /// of the backups. The chat nodes start even if the Secret is missing, and reload it when it changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,

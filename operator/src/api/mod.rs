@@ -8,8 +8,8 @@
 //! `spec.rs` defines the top level of the spec, with one file per section: `mode.rs`, `node.rs` with
 //! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` with `log_archive.rs`,
 //! `files.rs`, `push.rs` and `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs`
-//! defines ChatExperiment. `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
-//! `crd_revision.rs` the detection of outdated CRDs.
+//! defines ChatExperiment. `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of
+//! `kubectl get`, and `crd_revision.rs` the detection of outdated CRDs.
 
 mod autoscaling;
 mod backup;

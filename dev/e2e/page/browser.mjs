@@ -150,7 +150,8 @@ export class Browser {
     this.#unread = messages.pop();
     for (const message of messages.map((each) => JSON.parse(each))) {
       const { id, method, params, sessionId, result, error } = message;
-      if (id === undefined) this.#pages.get(sessionId)?.hear(method, params);
+      // The browser's own events about a page, such as its closing, have the page's session as a parameter.
+      if (id === undefined) this.#pages.get(sessionId ?? params?.sessionId)?.hear(method, params);
       else if (error)
         this.#waiting.get(id)?.reject(new Error(`${error.message}${error.data ? `: ${error.data}` : ''}`));
       else this.#waiting.get(id)?.resolve(result);

@@ -204,8 +204,9 @@ export class Page {
   }
 
   /** Closes the tab as a user does: the browser keeps its storage. */
-  closeTab() {
-    return this.#call('Page.close');
+  async closeTab() {
+    // `Page.close` returns while the page is still running, and could still mark the next message as read.
+    await Promise.all([this.nextEvent('Target.detachedFromTarget'), this.#call('Page.close')]);
   }
 
   close() {

@@ -250,6 +250,25 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
     assert!(line.contains(":after"), "a refused message was stored: {line}");
 }
 
+#[test]
+fn a_node_that_reconnects_late_after_a_store_restart_keeps_its_clients() {
+    let mut room = Room::new();
+    let (leader, late) = (room.start_node(), room.start_node());
+    let mut bob = Client::tcp(&late).register("bob", RESUMABLE);
+    bob.join("#lounge");
+    room.server.kill();
+    wait_until("the leader is read-only", || leader.status().state == NodeState::ReadOnly);
+    late.signal(Signal::STOP);
+    room.server.start_and_wait();
+    wait_until("the leader serves again", || leader.status().state == NodeState::Serving);
+    // Longer than the failure timeout of 5 s, but well within the grace period of 10 s.
+    std::thread::sleep(Duration::from_secs(6));
+    late.signal(Signal::CONT);
+
+    bob.send("PRIVMSG #lounge :still connected");
+    bob.wait(":still connected");
+}
+
 fn a_node_that_starts_before_its_store_waits_for_it<S: Store>() {
     let mut room = StoreRoom::<S>::new();
     room.server.kill();

@@ -34,11 +34,19 @@ struct PeerHeartbeat {
     /// When the heartbeat counter was last seen to change.
     changed_at: Duration,
     observations: u32,
+    /// The end of the grace period that the peer was granted since its counter last changed, if any.
+    grace_until: Option<Duration>,
 }
 
 impl PeerHeartbeat {
+    fn new(count: u64, now: Duration) -> Self {
+        Self { count, changed_at: now, observations: 0, grace_until: None }
+    }
+
     fn is_alive(&self, now: Duration) -> bool {
-        now.saturating_sub(self.changed_at) < FAILURE_TIMEOUT || self.observations < MIN_OBSERVATIONS
+        let has_recent_heartbeat = now.saturating_sub(self.changed_at) < FAILURE_TIMEOUT;
+        let is_in_grace_period = self.grace_until.is_some_and(|until| now < until);
+        has_recent_heartbeat || is_in_grace_period || self.observations < MIN_OBSERVATIONS
     }
 }
 
@@ -47,15 +55,11 @@ impl FailureDetector {
     pub fn observe(&mut self, counts: &BTreeMap<Incarnation, u64>, now: Duration) -> BTreeSet<Incarnation> {
         self.peers.retain(|incarnation, _| counts.contains_key(incarnation));
         for (incarnation, count) in counts {
-            let peer = self.peers.entry(*incarnation).or_insert(PeerHeartbeat {
-                count: *count,
-                changed_at: now,
-                observations: 0,
-            });
+            let peer = self.peers.entry(*incarnation).or_insert(PeerHeartbeat::new(*count, now));
             if peer.count == *count {
                 peer.observations = peer.observations.saturating_add(1);
             } else {
-                *peer = PeerHeartbeat { count: *count, changed_at: now, observations: 0 };
+                *peer = PeerHeartbeat::new(*count, now);
             }
         }
         self.peers
@@ -63,6 +67,15 @@ impl FailureDetector {
             .filter(|(_, peer)| peer.is_alive(now))
             .map(|(incarnation, _)| *incarnation)
             .collect()
+    }
+
+    /// Treats the peers that are alive now as alive for at least `period`.
+    ///
+    /// A peer gets at most one grace period until its next heartbeat, so repeated calls cannot hide a dead peer.
+    pub(super) fn grant_grace_period(&mut self, period: Duration, now: Duration) {
+        for peer in self.peers.values_mut().filter(|peer| peer.is_alive(now)) {
+            peer.grace_until.get_or_insert(now + period);
+        }
     }
 
     /// Returns whether the node is considered dead. An unknown node counts as dead.

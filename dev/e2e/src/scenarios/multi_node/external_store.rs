@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clients::group::ClientGroup;
 
 use super::{READER, STOCK_CLIENT, WAIT_TIMEOUT, WRITER, World, install};
@@ -108,7 +108,15 @@ async fn test_external_store(world: &World) -> Result<String> {
     clients.wait_progress(Duration::from_secs(5)).await?;
     let found = clients.check(Duration::from_secs(30)).await?;
     let ended = clients.ended_since(&mark);
-    ensure!(ended.is_empty(), "the restart of the store disconnected clients: {ended:?}");
+    if let Some(connection) = ended.first() {
+        // Read the log now, because the room is deleted before the general diagnostics are printed.
+        let pod = connection.pod.as_deref().unwrap_or_default();
+        let log = room.kubectl(&["logs", pod, "--previous", "--tail=20"]).await;
+        let log = log.unwrap_or_else(|error| format!("{error:#}"));
+        bail!(
+            "the restart of the store disconnected clients: {ended:?}\nThe previous container logged:\n{log}"
+        );
+    }
     // Unlike a managed store, this store has no NetworkPolicy, so the check pod can connect to it.
     let address = format!("{SECRET}.{namespace}:6379");
     let output = run_check_pod(world, "anybody", &[&address, "--timeout", "5"], PodPhase::Failed).await?;

@@ -26,9 +26,12 @@ use crate::{
     snapshots,
 };
 
-/// Time after which the heartbeat counter of a silent chat node is dropped. The failure detector declares the
-/// node dead much earlier.
-const COUNTER_RETENTION: Duration = Duration::from_secs(120);
+/// Number of this node's successful heartbeats after which a silent peer's counter is dropped. The failure detector
+/// declares the peer dead much earlier.
+///
+/// The limit is not a duration, because a long outage of the store would then drop all peers, and an unknown peer is
+/// considered dead.
+const MAX_SILENT_ROUNDS: u32 = 120;
 
 /// The text that a chat node sends in place of its heartbeat counter to announce that it is shutting down.
 const LEAVE_MARKER: &str = "leaves";
@@ -43,14 +46,26 @@ struct State {
     leader_election: LeaderElection,
     /// The subscription to the heartbeat subject, and the connection that it belongs to.
     subscription: Option<(Weak<Connection>, Subscriber)>,
-    /// The latest heartbeat counter of each chat node, and the time when it was received.
-    counters: BTreeMap<Incarnation, (u64, Duration)>,
+    /// The latest heartbeat counter of each chat node.
+    counters: BTreeMap<Incarnation, Counter>,
     own_counter: u64,
     /// Number of times that this chat node has subscribed to heartbeats.
     ///
     /// It is added to every peer's heartbeat counter, so a new subscription counts as a heartbeat from each
     /// peer. Otherwise, heartbeats missed during a reconnect would make the peers appear dead.
     subscription_count: u64,
+}
+
+struct Counter {
+    value: u64,
+    /// Number of this node's successful heartbeats since `value` was received.
+    silent_rounds: u32,
+}
+
+impl Counter {
+    fn new(value: u64) -> Self {
+        Self { value, silent_rounds: 0 }
+    }
 }
 
 impl Heartbeats {
@@ -96,7 +111,7 @@ impl Heartbeats {
         }
         let mut state = self.state();
         state.subscription = Some(subscription);
-        state.process_received_heartbeats(self.started.elapsed());
+        state.process_received_heartbeats();
         Ok(state.evaluate(me, count, &leader.incarnation, self.started.elapsed()))
     }
 
@@ -120,7 +135,7 @@ impl Heartbeats {
 
 impl State {
     /// Updates the peers' counters from all heartbeats that have arrived.
-    fn process_received_heartbeats(&mut self, now: Duration) {
+    fn process_received_heartbeats(&mut self) {
         let Some((_, subscriber)) = &mut self.subscription else { return };
         while let Some(Some(message)) = subscriber.next().now_or_never() {
             let text = std::str::from_utf8(&message.payload).unwrap_or_default();
@@ -130,22 +145,25 @@ impl State {
             if counter == LEAVE_MARKER {
                 self.counters.remove(&node);
             } else if let Ok(counter) = counter.parse() {
-                self.counters.insert(node, (counter, now));
+                self.counters.insert(node, Counter::new(counter));
             }
         }
     }
 
     fn evaluate(&mut self, me: Incarnation, own: u64, leader: &str, now: Duration) -> HeartbeatResponse {
-        self.counters.insert(me, (own, now));
+        self.counters.insert(me, Counter::new(own));
         if let Ok(leader) = leader.parse().map(Incarnation) {
             // Give a leader that this node has not heard from yet some time to send a heartbeat.
-            self.counters.entry(leader).or_insert((0, now));
+            self.counters.entry(leader).or_insert(Counter::new(0));
         }
-        self.counters.retain(|_, (_, received)| now.saturating_sub(*received) < COUNTER_RETENTION);
+        for counter in self.counters.values_mut() {
+            counter.silent_rounds += 1;
+        }
+        self.counters.retain(|_, counter| counter.silent_rounds < MAX_SILENT_ROUNDS);
         let counts = self
             .counters
             .iter()
-            .map(|(node, (counter, _))| (*node, counter + self.subscription_count))
+            .map(|(node, counter)| (*node, counter.value + self.subscription_count))
             .collect();
         self.leader_election.on_heartbeat_reply(me, leader, &counts, now)
     }
@@ -210,7 +228,7 @@ mod tests {
     fn a_node_that_lost_its_connection_declares_nobody_dead() {
         let alive_after = |reconnects: bool| {
             let mut state = State::default();
-            state.counters.insert(Incarnation(2), (7, Duration::ZERO));
+            state.counters.insert(Incarnation(2), Counter::new(7));
             let mut alive = 0;
             for second in 0..20 {
                 state.subscription_count += u64::from(reconnects);
@@ -221,5 +239,19 @@ mod tests {
         };
         assert_eq!(alive_after(true), 2);
         assert_eq!(alive_after(false), 1);
+    }
+
+    #[test]
+    fn a_long_outage_does_not_make_a_peer_appear_dead() {
+        let mut state = State::default();
+        state.counters.insert(Incarnation(2), Counter::new(7));
+        let mut alive_at =
+            |second| state.evaluate(Incarnation(1), second, "1", Duration::from_secs(second)).alive.len();
+        assert_eq!([0, 600, 601].map(&mut alive_at), [2, 2, 2]);
+
+        for second in 610..800 {
+            alive_at(second);
+        }
+        assert_eq!(state.counters.len(), 1, "a peer that stays silent is forgotten");
     }
 }

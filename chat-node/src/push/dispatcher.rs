@@ -72,7 +72,7 @@ struct Dispatcher {
     recent_messages: RecentMessages,
 }
 
-/// Runs until the workers stop, and then returns `None`.
+/// Runs the main loop. Returns `None` if a poll finds that the workers have stopped.
 pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
     let mut dispatcher = Dispatcher {
         shared_state: Arc::clone(&shared_state),
@@ -87,7 +87,8 @@ pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
         let view = shared_state.worker_pool.call(|worker, _| RoomView::capture(worker)).await?;
         dispatcher.update_client(view.as_ref());
         if view.is_none() {
-            // Do not poll the worker while push notifications are not configured.
+            // Do not poll the worker while push notifications are not configured. If only the feature level is too
+            // low, polling continues, because a new level is not a configuration change.
             configs.wait_for(|config| config.push.is_some()).await.ok()?;
         }
         match view.filter(|_| shared_state.log.leadership().is_leader) {

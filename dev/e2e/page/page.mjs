@@ -205,7 +205,7 @@ export class Page {
 
   /** Closes the tab as a user does: the browser keeps its storage. */
   async closeTab() {
-    // `Page.close` returns while the page is still running, and could still mark the next message as read.
+    // `Page.close` returns before the page stops. Until then, the page can mark messages as read.
     await Promise.all([this.nextEvent('Target.detachedFromTarget'), this.#call('Page.close')]);
   }
 

@@ -110,7 +110,7 @@ impl HeartbeatCounters {
     /// appear dead.
     ///
     /// A restart can erase the counters. Nodes that were known before are therefore added back for a while,
-    /// which gives them the full failure timeout to send a heartbeat.
+    /// which must be at least as long as the grace period that [`LeaderElection`] grants after an outage.
     fn adjust_for_restart(
         &mut self,
         run_id: i64,

@@ -424,7 +424,7 @@ impl ClientTask {
 
     fn record_seen(&mut self, received: &ReceivedLine, state: &mut ConnectionState) {
         let Some(msgid) = received.tags.get("msgid") else { return };
-        received.tags.iter().for_each(|(key, value)| self.session.record_position_tag(key, value));
+        received.tags.iter().for_each(|(key, value)| self.session.stream_positions.record_tag(key, value));
         if received.verb != "PRIVMSG" || received.param(0) != self.session.channel {
             return;
         }

@@ -6,6 +6,7 @@
 //! - A [`load_client::LoadClient`] is a lightweight client for load tests, which keeps no record.
 //! - [`sequence`] detects lost, duplicated and reordered messages for both kinds of client, and for the
 //!   benchmarks.
+//! - [`stream_positions`] records where a session resumes.
 //! - A [`transcript`] logs the traffic, to help debug a violation.
 
 pub mod checkers;
@@ -21,4 +22,7 @@ pub mod record;
 pub mod sequence;
 pub mod server_time;
 mod session;
+pub mod stream_positions;
 pub mod transcript;
+
+pub use session::push_line;

@@ -167,7 +167,7 @@ impl LoadClient {
             None => ("", text),
         };
         for (key, value) in tags.split(';').filter_map(|tag| tag.split_once('=')) {
-            self.session.record_position_tag(key, value);
+            self.session.stream_positions.record_tag(key, value);
         }
         let (source, text) = match text.strip_prefix(':') {
             Some(text) => text.split_once(' ').unwrap_or((text, "")),

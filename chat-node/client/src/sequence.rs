@@ -29,7 +29,7 @@ pub struct DeliveryFaults {
 impl SequenceTracker {
     /// Creates a tracker that expects `number` first, for a receiver that joined after the earlier messages
     /// were sent.
-    pub(crate) fn starting_at(number: u64) -> Self {
+    pub fn starting_at(number: u64) -> Self {
         Self { next: number, ..Self::default() }
     }
 
@@ -52,13 +52,23 @@ impl SequenceTracker {
         true
     }
 
+    /// Records that message `number` was read from history, which may repeat messages and fill gaps late. Returns
+    /// whether the message was missing.
+    pub fn recover(&mut self, number: u64) -> bool {
+        let (duplicated, reordered) = (self.duplicated, self.reordered);
+        let was_missing = self.receive(number);
+        self.duplicated = duplicated;
+        self.reordered = reordered;
+        was_missing
+    }
+
     /// Advances the next expected sequence number to `number`, without counting the skipped messages as lost.
     pub(crate) fn skip_to(&mut self, number: u64) {
         self.next = self.next.max(number);
     }
 
     /// Returns the next expected sequence number.
-    pub(crate) fn next_expected(&self) -> u64 {
+    pub fn next_expected(&self) -> u64 {
         self.next
     }
 

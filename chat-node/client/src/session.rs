@@ -1,10 +1,9 @@
 //! The sans-I/O handshake of a test client: it registers or resumes its session, and joins its channel. Lines
 //! for the server are appended to `out`.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::fmt::Write as _;
 
-/// Maximum number of event streams whose last received position is sent in one `RESUME` line.
-const MAX_STREAMS_PER_LINE: usize = 6;
+use crate::stream_positions::StreamPositions;
 
 /// Client state that persists across reconnects.
 #[derive(Default)]
@@ -14,9 +13,7 @@ pub(crate) struct Session {
     /// Tokens for resuming the session, oldest first. An older token stays valid until the server knows that
     /// the client has received the latest token.
     pub(crate) tokens: Vec<String>,
-    /// The sequence number of the last event received from each of the server's event streams. The key is the
-    /// msgid prefix that identifies the stream.
-    stream_positions: BTreeMap<String, u64>,
+    pub(crate) stream_positions: StreamPositions,
     has_joined: bool,
     pub(crate) is_resuming: bool,
 }
@@ -44,28 +41,11 @@ impl Session {
     pub(crate) fn write_handshake(&mut self, out: &mut String) {
         self.is_resuming = !self.tokens.is_empty();
         if let Some(token) = self.tokens.last() {
-            let seen: Vec<_> =
-                self.stream_positions.iter().map(|(stream, at)| format!("{stream}-{at}")).collect();
-            let mut parts = seen.chunks(MAX_STREAMS_PER_LINE).map(|seen| seen.join(","));
-            push_line(out, format_args!("RESUME {token} {}", parts.next().as_deref().unwrap_or("*")));
-            parts.for_each(|more| push_line(out, format_args!("RESUME + {more}")));
+            self.stream_positions.write_resume(token, out);
         } else {
             push_line(out, format_args!("NICK {0}\r\nUSER {0} 0 * :{0}", self.name));
         }
         push_line(out, format_args!("CAP END"));
-    }
-
-    /// Updates the resume position from a `msgid` or `chatroom.dev/seen` message tag. Ignores other tags.
-    pub(crate) fn record_position_tag(&mut self, key: &str, value: &str) {
-        if matches!(key, "msgid" | "chatroom.dev/seen")
-            && let Some((stream, at)) = value.rsplit_once('-')
-            && let Ok(at) = at.parse::<u64>()
-        {
-            match self.stream_positions.get_mut(stream) {
-                Some(last) => *last = at.max(*last),
-                None => drop(self.stream_positions.insert(stream.to_owned(), at)),
-            }
-        }
     }
 
     /// Handles a line from the server, and appends any reply to `out`.
@@ -96,7 +76,7 @@ impl Session {
                     return SessionUpdate::TokenRejected;
                 }
                 self.has_joined = false;
-                self.stream_positions.clear();
+                self.stream_positions = StreamPositions::default();
                 self.write_handshake(out);
                 return SessionUpdate::Lost;
             }
@@ -111,6 +91,7 @@ impl Session {
     }
 }
 
-pub(crate) fn push_line(out: &mut String, text: std::fmt::Arguments<'_>) {
+/// Appends `text` and a line ending to `out`.
+pub fn push_line(out: &mut String, text: std::fmt::Arguments<'_>) {
     write!(out, "{text}\r\n").expect("writing to a String does not fail");
 }

@@ -4,13 +4,15 @@
 //! interleaved, and every row uses the same payload, rate and sockets. A run fails if a message is lost or
 //! duplicated.
 //!
-//! - Commands: `archive/mod.rs`, `archive_files.rs`, `commit.rs`, `crowd/mod.rs`, `failover.rs`, `fanout/mod.rs`,
-//!   `faults/mod.rs`, `history/mod.rs`, `idle.rs`, `scale.rs`, `stateless/mod.rs`.
-//! - Systems under test: `room.rs`, `store/mod.rs`, and for comparison `bare_relay/mod.rs`, `etcd.rs`, `nats.rs`.
+//! - Commands: `archive/mod.rs`, `archive_files.rs`, `audience/mod.rs`, `commit.rs`, `crowd/mod.rs`,
+//!   `failover.rs`, `fanout/mod.rs`, `faults/mod.rs`, `history/mod.rs`, `idle.rs`, `scale.rs`, `stateless/mod.rs`.
+//! - Systems under test: `room.rs`, `store/mod.rs`, and for comparison `bare_relay/mod.rs`, `etcd.rs`, `nats.rs`,
+//!   `ngircd.rs`.
 //! - Load generation and measurement: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
 
 mod archive;
 mod archive_files;
+mod audience;
 mod bare_relay;
 mod commit;
 mod crowd;
@@ -22,6 +24,7 @@ mod history;
 mod idle;
 mod load;
 mod nats;
+mod ngircd;
 mod process;
 mod room;
 mod scale;
@@ -61,6 +64,8 @@ enum BenchCommand {
     /// Measure how quickly thousands of clients reconnect after a disruption, and how the reconnection storm
     /// affects the other clients.
     Crowd(crowd::Options),
+    /// Compare one channel that contains all clients with channels of 20, or run a size of docs/production.md.
+    Audience(audience::Options),
     /// Measure the CPU usage, memory usage and failover time of idle rooms.
     Idle(idle::Options),
     /// Measure a node with a long message history under a memory limit, including backup and restore.
@@ -79,6 +84,9 @@ enum BenchCommand {
     /// Internal: run a process that simulates many clients for the `crowd` benchmark.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
+    /// Internal: run a process that simulates many clients for the `audience` benchmark.
+    #[command(hide = true)]
+    AudienceMembers,
     /// Internal: run the baseline server of the `stateless` benchmark, which only relays lines through a
     /// store.
     #[command(hide = true)]
@@ -98,6 +106,7 @@ fn main() -> ExitCode {
         BenchCommand::StoreFaults(options) => faults::store::run(&options),
         BenchCommand::Commit(options) => commit::run(&options),
         BenchCommand::Crowd(options) => crowd::run(&options),
+        BenchCommand::Audience(options) => audience::run(options),
         BenchCommand::History(options) => history::run(&options),
         BenchCommand::Archive(options) => archive::run(&options),
         BenchCommand::ArchiveFiles(options) => archive_files::run(&options),
@@ -106,6 +115,7 @@ fn main() -> ExitCode {
         BenchCommand::Fanout(options) => fanout::run(&options),
         BenchCommand::BareLoop(options) => fanout::bare_loop::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
+        BenchCommand::AudienceMembers => audience::run_members(),
         BenchCommand::BareRelay(options) => bare_relay::run(&options),
     };
     match outcome {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ffi::OsStr, fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result};
+use nix::time::ClockId;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 /// Returns a command that runs `program` in the network namespace of the process `pid`.
@@ -54,12 +55,11 @@ pub(crate) fn descendants(pid: u32) -> Result<Vec<u32>> {
     Ok(parents.keys().copied().filter(is_descendant).collect())
 }
 
-/// Returns the total user and system CPU time of a process.
+/// Returns the total user and system CPU time of a process, including its threads that have exited.
 pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
-    let fields = read_stat_fields(pid)?;
-    let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
-    // Linux reports these fields in hundredths of a second, regardless of the kernel's tick rate.
-    Ok(Duration::from_millis(ticks * 10))
+    let clock = ClockId::pid_cpu_clock_id(nix::unistd::Pid::from_raw(pid.cast_signed()));
+    let time = clock.and_then(ClockId::now);
+    Ok(time.with_context(|| format!("cannot read the CPU time of the process {pid}"))?.into())
 }
 
 /// Returns the proportional set size (PSS) of a process, in bytes.
@@ -77,6 +77,11 @@ pub(crate) fn peak_memory(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
+}
+
+/// Resets the value of [`peak_memory`] to the current RSS of the process.
+pub(crate) fn reset_peak_memory(pid: u32) -> Result<()> {
+    Ok(fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
 }
 
 /// Raises the soft limit on open files to the hard limit. Child processes inherit the new limit.

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use chat_features::FeatureLevel;
 use contract::{
-    config::{LogConfig, NodeConfig},
+    config::{Listeners, LogConfig, NodeConfig, SecureTcpListener, SecureWebListener, WebListener},
     duration::Span,
     status::{Membership, NodeState, NodeStatus},
 };
@@ -61,6 +61,8 @@ pub(crate) struct Room {
     pub(crate) tolerated_failures: Option<u16>,
     /// Whether each shard's history is stored only on the shard's voters, instead of on every node.
     pub(crate) splits_history: bool,
+    /// The connection limit of each node.
+    pub(crate) max_connections: u32,
 }
 
 /// A chat node's launch settings and, while it runs, its process.
@@ -72,7 +74,16 @@ struct RoomNode {
     /// Highest feature level that the node may use. Set to emulate an older release.
     max_feature_level: Option<FeatureLevel>,
     environment: Vec<(&'static str, String)>,
+    listeners: OptionalListeners,
     running: Option<Node>,
+}
+
+/// The client listeners that a node has in addition to plain IRC.
+#[derive(Clone, Default)]
+pub(crate) struct OptionalListeners {
+    pub(crate) ircs: Option<SecureTcpListener>,
+    pub(crate) web: Option<WebListener>,
+    pub(crate) webs: Option<SecureWebListener>,
 }
 
 /// Returns a node configuration in which command rate limiting is effectively disabled.
@@ -143,6 +154,7 @@ impl Room {
             config: config_without_rate_limit(),
             tolerated_failures: None,
             splits_history: false,
+            max_connections: 18_000,
         };
         room.add_nodes(nodes);
         Ok(room)
@@ -158,6 +170,7 @@ impl Room {
                 program: self.program.clone(),
                 max_feature_level: None,
                 environment: Vec::new(),
+                listeners: OptionalListeners::default(),
                 running: None,
             });
         }
@@ -213,6 +226,22 @@ impl Room {
         self.nodes[index].environment = environment;
     }
 
+    /// Sets the listeners that the node gets when it next starts.
+    pub(crate) fn set_listeners(&mut self, index: usize, listeners: OptionalListeners) {
+        self.nodes[index].listeners = listeners;
+    }
+
+    /// Restores the newest backup in `directory` into a room whose nodes have never started.
+    pub(crate) fn restore(&self, directory: &Path) -> Result<()> {
+        let config = self.directory.path().join("restore.yaml");
+        // JSON is a subset of YAML.
+        fs::write(&config, serde_json::to_string(&self.node_config(0)?)?)?;
+        let mut command = Command::new(&self.program);
+        command.args(["restore", "--from"]).arg(directory);
+        command.arg("--config").arg(config).arg("--data").arg(self.data_dir(0));
+        harness::process::run(&mut command, "").map(drop)
+    }
+
     /// Starts all nodes and waits until they serve clients. Use [`Self::bootstrap`] for the first start of a
     /// stateful room.
     pub(crate) fn start_nodes(&mut self) -> Result<()> {
@@ -242,8 +271,7 @@ impl Room {
         self.wait_settled()
     }
 
-    /// Starts the process of the node at `index`, which must not be running.
-    pub(crate) fn start_node(&mut self, index: usize) -> Result<()> {
+    fn node_config(&self, index: usize) -> Result<NodeConfig> {
         let log = match self.store {
             Some(kind) => kind.log_config(self.shards, self.store_url_file(index)),
             None => {
@@ -251,22 +279,32 @@ impl Room {
                 raft_log(self.nodes.iter().map(|node| &node.spec), self.shards, tolerate)
             }
         };
-        let node = &mut self.nodes[index];
+        let node = &self.nodes[index];
         let mut config = NodeConfig { log, feature_level: node.max_feature_level, ..self.config.clone() };
-        config.limits.max_connections = 18_000;
+        config.limits.max_connections = self.max_connections;
         config.chat = self.chat.clone();
         if let LogConfig::Raft(log) = &mut config.log {
             log.split_history = self.splits_history;
         }
         config.accounts.directory.clone_from(&self.accounts_dir);
         config.listeners.backups_on_admin = self.serves_backups;
+        let mut config = node.spec.config(&config);
+        let OptionalListeners { ircs, web, webs } = node.listeners.clone();
+        config.listeners = Listeners { ircs, web, webs, ..config.listeners };
+        Ok(config)
+    }
+
+    /// Starts the process of the node at `index`, which must not be running.
+    pub(crate) fn start_node(&mut self, index: usize) -> Result<()> {
+        let config = self.node_config(index)?;
+        let node = &mut self.nodes[index];
         let mut command = match node.netns_pid {
             Some(holder) => command_in_netns(holder, &node.program),
             None => Command::new(&node.program),
         };
         command.envs(node.environment.iter().cloned());
         command.envs(self.has_small_segments.then_some(("CHAT_TEST_SMALL_SEGMENTS", "1")));
-        node.running = Some(Node::start(command, &node.spec.config(&config))?);
+        node.running = Some(Node::start(command, &config)?);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 
 use std::{
     io::Read,
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -18,16 +18,12 @@ use clients::{
     sequence::DeliveryFaults,
 };
 use mio::{Events, Poll};
-use socket2::{Domain, Socket, Type};
 
 use crate::load::{RESPONSE_TIMEOUT, connection::Connection};
 
 /// Delay before a disconnected client reconnects. Most real clients wait longer.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// Number of clients that share a source IP address. It is kept low because Linux takes longer to find a free
-/// port as an address gets more connections.
-const CLIENTS_PER_ADDRESS: usize = 100;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -103,7 +99,8 @@ impl Report {
 
 struct SimulatedClient {
     member: LoadClient,
-    address: Ipv4Addr,
+    /// The index of the client among the clients of all processes.
+    index: usize,
     connection: Option<Connection>,
     /// Index of the node that the client is connected to, or will connect to next.
     node: usize,
@@ -140,7 +137,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let began = Instant::now();
     let slot = |n: usize| SimulatedClient {
         member: LoadClient::new(options.first + n, behavior, Duration::ZERO),
-        address: source_address(options.first + n),
+        index: options.first + n,
         connection: None,
         node: n % options.nodes.len(),
         next_attempt_at: Duration::from_secs_f64(n as f64 / options.per_second),
@@ -178,25 +175,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 }
 
-/// Returns the loopback address that the client with this index connects from.
-fn source_address(client_index: usize) -> Ipv4Addr {
-    let offset = u32::try_from(client_index / CLIENTS_PER_ADDRESS).unwrap_or_default();
-    Ipv4Addr::from_bits(Ipv4Addr::new(127, 0, 1, 1).to_bits() + offset)
-}
-
-/// Starts a non-blocking TCP connection from the source address `from` to `to`.
-fn connect_from(from: Ipv4Addr, to: SocketAddr) -> std::io::Result<Connection> {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&SocketAddr::from((from, 0)).into())?;
-    match socket.connect(&to.into()) {
-        Err(error) if error.raw_os_error() != Some(rustix::io::Errno::INPROGRESS.raw_os_error()) => {
-            Err(error)
-        }
-        _ => Ok(Connection::from_socket(socket.into())),
-    }
-}
-
 impl Crowd {
     /// Starts the connection attempts that are due, and closes connections that have timed out. Also sends
     /// new messages if `send_messages` is set.
@@ -218,7 +196,7 @@ impl Crowd {
     fn connect(&mut self, n: usize, now: Duration) {
         let slot = &mut self.slots[n];
         self.report.connection_attempts += 1;
-        let Ok(connection) = connect_from(slot.address, self.nodes[slot.node]) else {
+        let Ok(connection) = Connection::start_as_client(slot.index, self.nodes[slot.node]) else {
             return self.disconnect(n, now);
         };
         let connection = slot.connection.insert(connection);

@@ -5,16 +5,14 @@ mod client_process;
 
 use std::{
     collections::BTreeMap,
-    io::{BufRead, BufReader, Write as _},
+    io::Write as _,
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::{ChildStdin, Command, Stdio},
-    sync::{Arc, Mutex, PoisonError},
-    thread::JoinHandle,
+    process::Command,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use fixtures::StoreServer;
 use harness::process::{Process, Signal};
@@ -22,15 +20,16 @@ use harness::process::{Process, Signal};
 use self::client_process::Report;
 pub(crate) use self::client_process::{Options as MembersOptions, run as run_members};
 use crate::{
-    load::irc::{self, Echo},
+    load::{
+        child::{ClientProcess, MAX_CLIENTS_PER_PROCESS},
+        irc::{self, Echo},
+    },
     process::{cpu_time, pss_bytes},
     room::Room,
     store::StoreKind,
 };
 
 const SHARDS: u16 = 4;
-/// Maximum number of clients per process. Many systems limit a process to 20,000 open files.
-const MAX_CLIENTS_PER_PROCESS: usize = 15_000;
 /// Rate at which the clients connect during setup. The rate is limited to avoid a connection storm before the
 /// measurement starts.
 const INITIAL_CONNECTIONS_PER_SECOND: usize = 1_000;
@@ -318,14 +317,7 @@ fn send_prefill_messages(node: SocketAddr, writer_index: usize, message_count: u
 }
 
 /// The child processes that simulate the clients.
-struct ClientProcesses(Vec<ClientProcess>);
-
-struct ClientProcess {
-    process: Process,
-    input: Option<ChildStdin>,
-    latest: Arc<Mutex<ProcessStats>>,
-    reader: Option<JoinHandle<Result<()>>>,
-}
+struct ClientProcesses(Vec<ClientProcess<ProcessStats>>);
 
 struct ProcessStats {
     report: Report,
@@ -353,7 +345,10 @@ impl ClientProcesses {
             command.args(["--write-every-ms", &options.write_every_ms.to_string()]);
             command.args(["--per-second", &(INITIAL_CONNECTIONS_PER_SECOND / processes).to_string()]);
             command.args(options.ordinary.then_some("--ordinary"));
-            ClientProcess::start(&mut command, count as u64)
+            ClientProcess::start(&mut command, ProcessStats::new(), move |stats, line| {
+                stats.update(Report::parse(line)?, count as u64);
+                Ok(())
+            })
         };
         Ok(Self((0..processes).map(start).collect::<Result<_>>()?))
     }
@@ -361,7 +356,7 @@ impl ClientProcesses {
     /// Returns the sum of the latest reports of all client processes.
     fn combined_report(&self) -> Report {
         self.0.iter().fold(Report::default(), |sum, process| {
-            let report = process.latest().report.clone();
+            let report = process.summary().report.clone();
             let disconnects_by_node = report.disconnects_by_node.iter().enumerate();
             Report {
                 joined_clients: sum.joined_clients + report.joined_clients,
@@ -377,7 +372,7 @@ impl ClientProcesses {
     }
 
     fn all_connected_since(&self) -> Instant {
-        self.0.iter().map(|process| process.latest().last_incomplete_at).max().expect("there is a process")
+        self.0.iter().map(|process| process.summary().last_incomplete_at).max().expect("there is a process")
     }
 
     /// Waits until `clients` clients have stayed connected for [`STABILITY_PERIOD`]. Returns `false` if some
@@ -385,9 +380,7 @@ impl ClientProcesses {
     fn wait_until_connected(&self, clients: u64, timeout: Duration) -> Result<bool> {
         let deadline = Instant::now() + timeout;
         loop {
-            if self.0.iter().any(|process| process.reader.as_ref().is_none_or(JoinHandle::is_finished)) {
-                bail!("a client process exited unexpectedly");
-            }
+            self.0.iter().try_for_each(ClientProcess::check_running)?;
             let is_complete = self.combined_report().joined_clients == clients;
             if is_complete && self.all_connected_since().elapsed() > STABILITY_PERIOD {
                 return Ok(true);
@@ -400,53 +393,32 @@ impl ClientProcesses {
     }
 
     fn reset_max_latency(&self) {
-        self.0.iter().for_each(|process| process.latest().max_latency_ms = 0);
+        self.0.iter().for_each(|process| process.summary().max_latency_ms = 0);
     }
 
     fn max_latency_ms(&self) -> u64 {
-        self.0.iter().map(|process| process.latest().max_latency_ms).max().unwrap_or_default()
+        self.0.iter().map(|process| process.summary().max_latency_ms).max().unwrap_or_default()
     }
 
     /// Stops the client processes once their last messages have arrived, and returns the final report.
     fn finish(mut self) -> Result<Report> {
-        self.0.iter_mut().for_each(|process| drop(process.input.take()));
-        for process in &mut self.0 {
-            process.process.wait(RECOVERY_TIMEOUT)?;
-            if let Some(reader) = process.reader.take() {
-                reader.join().map_err(|_| anyhow::anyhow!("a reader panicked"))??;
-            }
-        }
+        self.0.iter_mut().for_each(ClientProcess::close_input);
+        self.0.iter_mut().try_for_each(|process| process.wait(RECOVERY_TIMEOUT))?;
         Ok(self.combined_report())
     }
 }
 
-impl ClientProcess {
-    fn start(command: &mut Command, clients: u64) -> Result<Self> {
-        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
-        let (input, output) = process.take_pipes();
-        let output = output.context("the process has no output")?;
-        let latest =
-            ProcessStats { report: Report::default(), last_incomplete_at: Instant::now(), max_latency_ms: 0 };
-        let latest = Arc::new(Mutex::new(latest));
-        let reader = std::thread::spawn({
-            let latest = Arc::clone(&latest);
-            move || {
-                for line in BufReader::new(output).lines() {
-                    let report = Report::parse(&line?)?;
-                    let mut latest = latest.lock().unwrap_or_else(PoisonError::into_inner);
-                    latest.max_latency_ms = latest.max_latency_ms.max(report.max_latency_ms);
-                    if report.joined_clients < clients {
-                        latest.last_incomplete_at = Instant::now();
-                    }
-                    latest.report = report;
-                }
-                Ok(())
-            }
-        });
-        Ok(Self { process, input, latest, reader: Some(reader) })
+impl ProcessStats {
+    fn new() -> Self {
+        Self { report: Report::default(), last_incomplete_at: Instant::now(), max_latency_ms: 0 }
     }
 
-    fn latest(&self) -> std::sync::MutexGuard<'_, ProcessStats> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Adds a report of a process that simulates `clients` clients.
+    fn update(&mut self, report: Report, clients: u64) {
+        self.max_latency_ms = self.max_latency_ms.max(report.max_latency_ms);
+        if report.joined_clients < clients {
+            self.last_incomplete_at = Instant::now();
+        }
+        self.report = report;
     }
 }

@@ -2,22 +2,25 @@
 //! them.
 
 use std::{
+    env,
     io::{Read, Write},
     net::{SocketAddr, TcpListener},
-    path::PathBuf,
+    path::{Path, PathBuf},
+    process::Command,
 };
 
 use anyhow::Result;
 use clap::Args;
+use harness::process::Process;
 use rustls::{ServerConnection, StreamOwned};
 
-use super::tls;
+use crate::load::tls;
 
 /// The first byte that a client sends, to identify itself as a reader. All readers must connect before the
 /// publisher does.
-pub(super) const READER_GREETING: &str = "R";
-pub(super) const PUBLISHER_GREETING: &str = "P";
-pub(super) const WELCOME: &str = "welcome";
+pub(crate) const READER_GREETING: &str = "R";
+pub(crate) const PUBLISHER_GREETING: &str = "P";
+pub(crate) const WELCOME: &str = "welcome";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -27,6 +30,16 @@ pub(crate) struct Options {
     /// Use TLS, with the certificate and key in this directory.
     #[arg(long)]
     tls: Option<PathBuf>,
+}
+
+/// Starts the copy loop as a child process. With `tls`, it uses the certificate and key in that directory.
+pub(crate) fn start(address: SocketAddr, tls: Option<&Path>) -> Result<Process> {
+    let mut command = Command::new(env::current_exe()?);
+    command.args(["bare-loop", "--listen", &address.to_string()]);
+    if let Some(directory) = tls {
+        command.arg("--tls").arg(directory);
+    }
+    Process::start(&mut command)
 }
 
 trait Stream: Read + Write {}

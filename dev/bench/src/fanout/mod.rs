@@ -1,11 +1,10 @@
 //! The `fanout` benchmark: delivery of each message to many sockets.
 //!
 //! A chat node is compared with a bare copy loop, Redis, NATS and ngircd. `servers.rs` starts the servers,
-//! `bare_loop.rs` implements the copy loop, and `tls.rs` issues the certificates.
+//! and `bare_loop.rs` implements the copy loop.
 
 pub(crate) mod bare_loop;
 mod servers;
-mod tls;
 
 use std::{
     path::PathBuf,

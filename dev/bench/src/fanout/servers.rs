@@ -1,7 +1,7 @@
 //! Configures and starts the servers of the `fanout` benchmark, and connects clients to them.
 
 use std::{
-    env, fs,
+    fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
@@ -18,7 +18,7 @@ use harness::{
 use rustls::ClientConfig;
 use tempfile::TempDir;
 
-use super::{Transport, bare_loop, tls};
+use super::{Transport, bare_loop};
 use crate::{
     load::{
         RESPONSE_TIMEOUT,
@@ -27,7 +27,9 @@ use crate::{
         irc::{self, Echo},
         layer::Framing,
         open_loop::{Client, Role},
+        tls,
     },
+    ngircd,
     room::config_without_pings,
 };
 
@@ -40,8 +42,6 @@ const NATS_SETTINGS: &str = "ping_interval: \"24h\"\n";
 /// Maximum size of the TLS records sent to ngircd. With larger records, ngircd leaves part of a record unread
 /// until the next record arrives.
 const NGIRCD_MAX_RECORD_BYTES: usize = 2048;
-const NGIRCD_SETTINGS: &str = "[Limits]\nMaxConnectionsIP = 0\nMaxPenaltyTime = 0\nPingTimeout = 86400\n\
-    [Options]\nDNS = no\nIdent = no\nPAM = no\n";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ServerKind {
@@ -84,7 +84,7 @@ impl ServerKind {
             }
             Self::Redis => (valkey::server_command()?, REDIS_SETTINGS, "PUBLISH without replies"),
             Self::Nats(program) => (Command::new(program), NATS_SETTINGS, "GOMAXPROCS=1, no replies"),
-            Self::Ngircd(program) => (Command::new(program), NGIRCD_SETTINGS, "the publisher has mode +F"),
+            Self::Ngircd(program) => (Command::new(program), ngircd::SETTINGS, "the publisher has mode +F"),
         };
         let output = process::output(command.arg("--version"), "", RESPONSE_TIMEOUT)?;
         let version = str::from_utf8(&output.stdout)?.lines().next().unwrap_or_default();
@@ -109,11 +109,14 @@ impl Server {
             ServerKind::ChatNode { storage: Storage::Memory, .. } => tempfile::tempdir_in(TMPFS_PATH)?,
             _ => tempfile::tempdir()?,
         };
-        let (address, mut tls) = (reserve(), tls::issue_certificate(directory.path())?);
+        tls::issue_certificate(directory.path())?;
+        let (address, mut tls) = (reserve(), tls::client_config(directory.path())?);
         tls.max_fragment_size = matches!(kind, ServerKind::Ngircd(_)).then_some(NGIRCD_MAX_RECORD_BYTES);
         let launcher = ServerLauncher { directory: directory.path(), address, transport };
         let mut process = match &kind {
-            ServerKind::BareLoop => launcher.start_bare_loop(),
+            ServerKind::BareLoop => {
+                bare_loop::start(address, (transport == Transport::Tls).then_some(directory.path()))
+            }
             ServerKind::ChatNode { program, .. } => launcher.start_chat_node(program),
             ServerKind::Redis => {
                 launcher.start_with_config(&mut valkey::server_command()?, &launcher.redis_config())
@@ -199,15 +202,6 @@ struct ServerLauncher<'a> {
 }
 
 impl ServerLauncher<'_> {
-    fn start_bare_loop(&self) -> Result<Process> {
-        let mut command = Command::new(env::current_exe()?);
-        command.args(["bare-loop", "--listen", &self.address.to_string()]);
-        if self.transport == Transport::Tls {
-            command.arg("--tls").arg(self.directory);
-        }
-        Process::start(&mut command)
-    }
-
     fn start_chat_node(&self, program: &Path) -> Result<Process> {
         let mut config = NodeSpec::new(self.directory, "node".to_owned()).config(&config_without_pings(1));
         config.log = LogConfig::Local { shards: 4 };
@@ -265,14 +259,11 @@ impl ServerLauncher<'_> {
     }
 
     fn ngircd_config(&self) -> String {
-        let (ip, port, [certificate, key]) = (self.address.ip(), self.address.port(), self.tls_files());
+        let [certificate, key] = self.tls_files();
         let section = match self.transport {
             Transport::Tls => format!("[SSL]\nCertFile = {certificate}\nKeyFile = {key}\n"),
             Transport::Tcp | Transport::WebSocket => String::new(),
         };
-        format!(
-            "{NGIRCD_SETTINGS}IncludeDir =\n[Operator]\nName = bench\nPassword = bench\n\
-             [Global]\nName = bench.test\nInfo = bench\nMotdPhrase = bench\nListen = {ip}\n{section}Ports = {port}\n"
-        )
+        ngircd::config(self.address, &section)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, ErrorKind, Read, Write},
-    net::{SocketAddr, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     os::fd::AsRawFd,
     time::{Duration, Instant},
 };
@@ -10,11 +10,16 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use mio::{Interest, Poll, Token, unix::SourceFd};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::{Domain, Socket, Type};
 
 use super::{
     RESPONSE_TIMEOUT,
     layer::{Framing, Layer},
 };
+
+/// Number of clients that share a source IP address. It is kept low because Linux takes longer to find a free
+/// port as an address gets more connections.
+const CLIENTS_PER_ADDRESS: usize = 100;
 
 pub(crate) struct Connection {
     socket: TcpStream,
@@ -35,12 +40,26 @@ impl Connection {
         Ok(Self::from_socket(socket))
     }
 
+    /// Starts to connect one of many clients, without blocking. `client_index` determines the loopback address that
+    /// the client connects from.
+    pub(crate) fn start_as_client(client_index: usize, server: SocketAddr) -> io::Result<Self> {
+        let offset = u32::try_from(client_index / CLIENTS_PER_ADDRESS).unwrap_or_default();
+        let source = Ipv4Addr::from_bits(Ipv4Addr::new(127, 0, 1, 1).to_bits() + offset);
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.set_tcp_nodelay(true)?;
+        socket.bind(&SocketAddr::from((source, 0)).into())?;
+        match socket.connect(&server.into()) {
+            Err(error) if error.raw_os_error() != Some(rustix::io::Errno::INPROGRESS.raw_os_error()) => {
+                Err(error)
+            }
+            _ => Ok(Self::from_socket(socket.into())),
+        }
+    }
+
     pub(crate) fn open_websocket(server: SocketAddr, payload: Framing) -> Result<Self> {
         let mut connection = Self::open(server)?;
-        connection.queue(&format!(
-            "GET / HTTP/1.1\r\nHost: {server}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-             Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
-        ));
+        connection.queue(&websocket_request(server, ""));
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         // Read one byte at a time, because WebSocket frames may directly follow the HTTP response.
         while !connection.received.ends_with(b"\r\n\r\n") {
@@ -57,7 +76,7 @@ impl Connection {
     }
 
     /// Wraps a non-blocking socket, which may still be connecting.
-    pub(crate) fn from_socket(socket: TcpStream) -> Self {
+    fn from_socket(socket: TcpStream) -> Self {
         Self { socket, layer: None, encoded: Vec::new(), unsent: Vec::new(), received: Vec::new() }
     }
 
@@ -101,6 +120,11 @@ impl Connection {
     /// Reads from the socket once into the receive buffer, using `buffer` as scratch space. Returns whether
     /// any data was available.
     pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<bool> {
+        Ok(self.read_counted(buffer)? > 0)
+    }
+
+    /// Like [`Self::read`], but returns the number of bytes that the socket delivered.
+    pub(crate) fn read_counted(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.socket.read(buffer) {
             Ok(0) => Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection")),
             Ok(read) => {
@@ -108,9 +132,9 @@ impl Connection {
                     Some(layer) => layer.decode(&buffer[..read], &mut self.received)?,
                     None => self.received.extend_from_slice(&buffer[..read]),
                 }
-                Ok(true)
+                Ok(read)
             }
-            Err(error) if would_block(&error) => Ok(false),
+            Err(error) if would_block(&error) => Ok(0),
             Err(error) => Err(error),
         }
     }
@@ -178,6 +202,14 @@ impl Connection {
         self.read(buffer)?;
         Ok(())
     }
+}
+
+/// Returns the HTTP request that opens a WebSocket. Each of `more_headers` ends with CR LF.
+pub(crate) fn websocket_request(server: SocketAddr, more_headers: &str) -> String {
+    format!(
+        "GET / HTTP/1.1\r\nHost: {server}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+         Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n{more_headers}\r\n"
+    )
 }
 
 fn would_block(error: &io::Error) -> bool {

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use rustls::ClientConnection;
 
 const FINAL_BINARY_FRAME: u8 = 0x82;
-const CONTROL_FRAME_BIT: u8 = 0x08;
+pub(crate) const CONTROL_FRAME_BIT: u8 = 0x08;
 const MASK_BIT: u8 = 0x80;
 
 pub(crate) enum Layer {
@@ -77,7 +77,8 @@ impl Layer {
     }
 }
 
-fn write_frame(payload: &[u8], wire: &mut Vec<u8>) {
+/// Appends a masked WebSocket frame to `wire`.
+pub(crate) fn write_frame(payload: &[u8], wire: &mut Vec<u8>) {
     match u16::try_from(payload.len()).expect("lines and chunks are short").to_be_bytes() {
         [0, length @ ..126] => wire.extend([FINAL_BINARY_FRAME, MASK_BIT | length]),
         [high, low] => wire.extend([FINAL_BINARY_FRAME, MASK_BIT | 126, high, low]),
@@ -89,7 +90,7 @@ fn write_frame(payload: &[u8], wire: &mut Vec<u8>) {
 
 /// Splits the first unmasked WebSocket frame off `bytes`. Returns its payload and the remaining bytes, or
 /// `None` if the frame is incomplete.
-fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(crate) fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let ([_, length], rest) = bytes.split_first_chunk()?;
     let (length, rest) = match length {
         126 => rest.split_at_checked(2)?,

@@ -5,8 +5,10 @@
 //! - [`windowed_publisher`] keeps a fixed number of messages undelivered.
 //!
 //! All generators use [`connection`] and [`layer`] for their sockets, and [`clients::sequence`] to check what
-//! arrives. [`dialect`], [`irc`] and [`stores`] implement the protocols.
+//! arrives. [`dialect`], [`irc`] and [`stores`] implement the protocols. [`tls`] issues certificates, and
+//! [`child`] runs clients in other processes.
 
+pub(crate) mod child;
 pub(crate) mod closed_loop;
 pub(crate) mod connection;
 pub(crate) mod dialect;
@@ -16,6 +18,7 @@ pub(crate) mod open_loop;
 pub(crate) mod stores;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tls;
 pub(crate) mod windowed_publisher;
 
 use std::{io::Write, time::Duration};

@@ -38,3 +38,12 @@ fn archive_restores_the_last_messages() {
 fn archive_files_restores_and_deletes_every_file() {
     assert_eq!(count_table_rows("archive-files --files 20", ["20 "]), [1]);
 }
+
+#[test]
+fn audience_delivers_in_small_and_large_channels() {
+    let arguments = "audience --clients 40 --layout small,ordinary --phases broadcast,leave --broadcasts 1";
+    assert_eq!(
+        count_table_rows(arguments, ["broadcast | times the bare loop's", "leave | wall time"]),
+        [1, 1]
+    );
+}

@@ -155,8 +155,8 @@
   finding: "v1alpha1 spec.load: new validation rule: has(self.file) || has(self.stages) != has(self.csv) (set exactly one of stages and csv)"
   reason: It replaces a rule that was the same for a load without a file.
 - sample: crd.yaml
-  finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CHMRimnst]*$') (must contain only modes that take no parameter: C, H, M, R, i, m, n, s and t)"
-  reason: It replaces a rule that accepted the same letters, except for H and, before 0.4.0, M.
+  finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CHMRimnstu]*$') (must contain only modes that take no parameter: C, H, M, R, i, m, n, s, t and u)"
+  reason: It replaces a rule that accepted the same letters, except for u, for H before 0.5.0, and for M before 0.4.0.
 - sample: experiment-crd.yaml
   finding: >-
     v1alpha1 spec.faults[]: new validation rule: [has(self.reconnectPercent), has(self.killNodes),

@@ -53,12 +53,13 @@ pub struct DeclaredChannel {
     /// CTCP requests), H (only operators, voiced users and hooks may notify with @here and @channel; requires
     /// feature level 6), M (only signed-in or voiced users may speak; requires feature level 5), R (only
     /// signed-in users may join), i (invite-only), m (only operators and voiced users may speak), n (only
-    /// members may speak), s (hidden from channel lists) and t (only operators may set the topic).
+    /// members may speak), s (hidden from channel lists), t (only operators may set the topic) and u (an auditorium,
+    /// in which clients see only operators and voiced users join and leave; requires feature level 7).
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^[CHMRimnst]*$')",
-        "message": "must contain only modes that take no parameter: C, H, M, R, i, m, n, s and t"
+        "rule": "self.matches('^[CHMRimnstu]*$')",
+        "message": "must contain only modes that take no parameter: C, H, M, R, i, m, n, s, t and u"
     }])))]
     pub modes: String,
 
@@ -154,7 +155,7 @@ pub struct ChatLimits {
 }
 
 /// The letters of the channel modes that take no parameter.
-pub const CHANNEL_FLAGS: &str = "CHMRimnst";
+pub const CHANNEL_FLAGS: &str = "CHMRimnstu";
 
 /// Upper bound for `maxMessages`, the number of messages kept per channel.
 pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;

@@ -187,6 +187,10 @@ features! {
     QuitCauses = 7,
     /// A server operator can [sign out all users](accounts.md#after-a-rewind).
     SignOutAllUsers = 7,
+    /// [Auditoriums](protocol.md#auditoriums), with the channel mode `u`.
+    Auditoriums = 7,
+    /// A resume reports [no gap](protocol.md#large-channels) for joins and departures that the client would not receive.
+    SeparatePresenceGaps = 7,
 }
 
 #[cfg(test)]

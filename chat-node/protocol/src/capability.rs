@@ -80,6 +80,8 @@ capabilities! {
     WebPush = "draft/webpush",
     /// The name under which soju introduced `draft/webpush`.
     SojuWebPush = "soju.im/webpush",
+    /// The client requests the members of large channels and auditoriums on demand, instead of receiving their presence.
+    Members = "chatroom.dev/members",
 }
 
 impl Capability {

@@ -1,6 +1,6 @@
 //! The MODE command: parses requested mode changes, and formats applied changes.
 //!
-//! The supported channel modes are `CHANMODES=beI,k,fl,CHMRimnst` and `PREFIX=(qaohv)~&@%+`.
+//! The supported channel modes are `CHANMODES=beI,k,fl,CHMRimnstu` and `PREFIX=(qaohv)~&@%+`.
 
 use std::borrow::Cow;
 
@@ -96,6 +96,7 @@ letters! {
         NoExternal = 'n',
         Secret = 's',
         TopicLocked = 't',
+        Auditorium = 'u',
     }
 }
 

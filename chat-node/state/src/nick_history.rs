@@ -23,11 +23,11 @@ use crate::{
 pub struct NickHistory(BTreeMap<UserId, Vec<(Position, Arc<str>)>>);
 
 impl NickHistory {
-    /// Collects the former prefixes of all users who changed their nick or quit after `position` in the
+    /// Collects the former prefixes of those of `users` who changed their nick or quit after `position` in the
     /// directory shard's log.
-    pub fn since(directory: &Directory, position: Position) -> Self {
+    pub fn since(directory: &Directory, position: Position, users: impl IntoIterator<Item = UserId>) -> Self {
         let mut nick_history = Self::default();
-        let changes = BTreeSet::from([Audience::ChannelPeers]);
+        let changes: BTreeSet<Audience> = users.into_iter().map(Audience::ChangesOf).collect();
         for FoundEvent { event, .. } in directory.replay_buffer().events_for(position, &changes) {
             if let EventKind::NickChanged { user, prefix, .. }
             | EventKind::NickReleased { user, prefix, .. } = &event.kind

@@ -17,6 +17,7 @@ use crate::{
     event::{Event, EventKind},
     ids::{AccountNumber, ChannelId, Position, ShardId, UserId},
     snapshot::RestoreError,
+    work,
 };
 
 /// Maximum number of events in a shard's replay buffer, regardless of the resume window.
@@ -69,13 +70,17 @@ pub enum Audience {
     Channel(ChannelId),
     /// The members of this channel, for joins, parts and quits.
     ChannelMembership(ChannelId),
+    /// The members of this channel, for kicks. These events also belong to [`Self::Channel`].
+    ChannelKicks(ChannelId),
     /// A single user, who either caused the event or is its target.
     User(UserId),
     /// All users of an account, for the direct messages that the account sent or received.
     Account(AccountNumber),
-    /// Everyone who shares a channel with the affected user. Used for QUITs and for changes of nick, away
-    /// status, real name or account.
-    ChannelPeers,
+    /// Everyone who shares a channel with this user, for the user's QUIT and changes of nick, away status, real name
+    /// or account.
+    ChangesOf(UserId),
+    /// The union of [`Self::ChangesOf`] over all users.
+    UserChanges,
     /// All clients that may have received messages which were later erased. Used for the events that report
     /// an erasure.
     Erasures,
@@ -223,7 +228,12 @@ fn for_each_audience(event: &Event, mut visit: impl FnMut(Audience)) {
         | EventKind::Message { target: Target::Channel { channel, .. }, .. } => {
             visit(Audience::Channel(*channel));
         }
-        EventKind::Kicked { channel, target, .. } | EventKind::Invited { channel, target, .. } => {
+        EventKind::Kicked { channel, target, .. } => {
+            visit(Audience::Channel(*channel));
+            visit(Audience::ChannelKicks(*channel));
+            visit(Audience::User(*target));
+        }
+        EventKind::Invited { channel, target, .. } => {
             visit(Audience::Channel(*channel));
             visit(Audience::User(*target));
         }
@@ -240,8 +250,12 @@ fn for_each_audience(event: &Event, mut visit: impl FnMut(Audience)) {
         }
         EventKind::UserModesChanged { user, .. } => visit(Audience::User(*user)),
         EventKind::MessagesErased { .. } => visit(Audience::Erasures),
-        kind if kind.changed_user().is_some() => visit(Audience::ChannelPeers),
-        _ => {}
+        kind => {
+            if let Some(user) = kind.changed_user() {
+                visit(Audience::ChangesOf(user));
+                visit(Audience::UserChanges);
+            }
+        }
     }
 }
 
@@ -450,13 +464,15 @@ impl ReplayBuffer {
             positions.extend(found.map(|nth| index.position(*nth)));
         }
         // The last block has no index.
-        for event in self.blocks.back().into_iter().flat_map(|block| &block.events) {
+        let latest = self.blocks.back().into_iter().flat_map(|block| block.events.iter().rev());
+        for event in latest.take_while(|event| event.position > position) {
             for_each_audience(event, |concern| {
                 if audiences.contains(&concern) {
                     positions.insert(event.position);
                 }
             });
         }
+        work::count(audiences.len() + positions.len());
         let first = self.oldest.max(Position(position.0 + 1));
         let found = positions.range(first..).map(|position| {
             let slot = self.slot_after(*position) - 1;
@@ -469,13 +485,12 @@ impl ReplayBuffer {
         found.collect()
     }
 
-    /// Returns whether more than `limit` events after `position` are relevant to `audience`.
+    /// Returns the number of events after `position` that are relevant to `audience`.
     ///
     /// Only the indexes are consulted, so up to [`EVENTS_PER_BLOCK`] of the latest events are not counted.
-    pub fn has_more_events_than(&self, limit: usize, position: Position, audience: Audience) -> bool {
+    pub fn approximate_count(&self, position: Position, audience: Audience) -> usize {
         let position = position.max(Position(self.oldest.0.saturating_sub(1)));
-        let found = self.indexes_after(position).map(|index| index.find(position, audience).len());
-        found.sum::<usize>() > limit
+        self.indexes_after(position).map(|index| index.find(position, audience).len()).sum()
     }
 
     /// Returns the indexes that cover events after `position`, latest first.
@@ -604,7 +619,8 @@ mod tests {
             Audience::User(UserId(3)),
             Audience::ChannelMembership(channel(4)),
             Audience::Channel(channel(2)),
-            Audience::ChannelPeers,
+            Audience::ChangesOf(UserId(5)),
+            Audience::UserChanges,
         ];
         for count in 0..=concerned.len() {
             let concerned = BTreeSet::from_iter(concerned[..count].iter().copied());
@@ -623,13 +639,8 @@ mod tests {
                     found.iter().map(|found| (found.event.position, found.directory_position)).collect();
                 assert_eq!(found, expected, "{concerned:?} after {position}");
                 if let [concern] = Vec::from_iter(concerned.iter().copied())[..] {
-                    let is_more =
-                        |limit| replay_buffer.has_more_events_than(limit, Position(position), concern);
-                    assert!(!is_more(found.len()), "{position}");
-                    assert!(
-                        found.len() <= EVENTS_PER_BLOCK || is_more(found.len() - EVENTS_PER_BLOCK),
-                        "{position}"
-                    );
+                    let count = replay_buffer.approximate_count(Position(position), concern);
+                    assert!((count..=count + EVENTS_PER_BLOCK).contains(&found.len()), "{position}");
                 }
                 assert_eq!(expected.is_empty(), count == 0 || position >= EVENTS);
             }

@@ -72,13 +72,18 @@ impl<K, V> SharedMap<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Returns the keys from the first one for which `is_before` is false. `is_before` must be true for a
-    /// prefix of the keys, as for `slice::partition_point`.
+    /// Like [`Self::iter_from`], but returns only the keys.
     pub(crate) fn keys_from(&self, is_before: impl Fn(&K) -> bool) -> impl Iterator<Item = &K> {
+        self.iter_from(is_before).map(|(key, _)| key)
+    }
+
+    /// Returns the entries from the first key for which `is_before` is false. `is_before` must be true for a
+    /// prefix of the keys, as for `slice::partition_point`.
+    pub(crate) fn iter_from(&self, is_before: impl Fn(&K) -> bool) -> impl Iterator<Item = (&K, &V)> {
         let first_page = self.pages.partition_point(|page| is_before(&page.first_key)).saturating_sub(1);
         let pages = &self.pages[first_page..];
         let skipped = pages.first().map_or(0, |page| page.entries.partition_point(|(key, _)| is_before(key)));
-        pages.iter().flat_map(|page| page.entries.iter()).skip(skipped).map(|(key, _)| key)
+        pages.iter().flat_map(|page| page.entries.iter()).skip(skipped).map(|(key, value)| (key, value))
     }
 
     /// Returns the slot of `key`, or as the error, the slot at which `key` would be inserted.
@@ -113,6 +118,14 @@ impl<K, V> SharedMap<K, V> {
         K: Borrow<Q>,
     {
         self.find(key).is_ok()
+    }
+}
+
+impl<V> SharedMap<Arc<str>, V> {
+    /// Returns the values of the keys that start with `prefix`.
+    pub(crate) fn values_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &V> {
+        let entries = self.iter_from(move |key| &**key < prefix).inspect(|_| crate::work::count(1));
+        entries.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, value)| value)
     }
 }
 

@@ -539,6 +539,7 @@ pub(crate) fn add_samples(list: &mut SampleList) {
             ChannelFlag::AccountsOnly,
             ChannelFlag::OnlyAccountsSpeak,
             ChannelFlag::RestrictedBroadcasts,
+            ChannelFlag::Auditorium,
         ],
     );
     list.add_variants("list", vec![ListKind::Ban, ListKind::Exception, ListKind::Invitation]);

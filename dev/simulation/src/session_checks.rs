@@ -347,7 +347,7 @@ pub(crate) fn check_client_view(
     let mut channels = BTreeMap::new();
     for channel in reference.channels.iter().flat_map(chat_state::channels::ChannelShard::channels) {
         if channel.member(user).is_some() {
-            let members: BTreeSet<String> = channel.members.keys().map(|member| nick(*member)).collect();
+            let members: BTreeSet<String> = channel.members.users().map(nick).collect();
             channels.insert(channel.name.to_ascii_lowercase(), members);
         }
     }

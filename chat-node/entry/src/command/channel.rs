@@ -263,6 +263,17 @@ pub enum ChannelCommand {
 }
 
 impl ChannelCommand {
+    /// Returns the user whom this command removes from all channels of the shard, because the user has quit.
+    pub fn removed_user(&self) -> Option<UserId> {
+        match self {
+            Self::ForgetUser { user, .. }
+            | Self::ForgetSignedInUser { user, .. }
+            | Self::ForgetUserOfAccount { user, .. }
+            | Self::RemoveUser { user, .. } => Some(*user),
+            _ => None,
+        }
+    }
+
     /// Returns the feature that added this command, or `None` if every feature level has the command.
     pub(super) fn required_feature(&self) -> Option<Feature> {
         match self {

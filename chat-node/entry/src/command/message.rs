@@ -77,10 +77,20 @@ impl Message {
                 && reaction_bytes(&self.tags).is_some_and(|bytes| bytes <= MAX_REACTION_BYTES))
     }
 
+    /// Returns whether this is a TAGMSG whose only tags are typing notifications.
+    pub fn is_typing_notification(&self) -> bool {
+        self.kind == MessageKind::Tagmsg && self.tags.split(';').all(is_typing_tag)
+    }
+
     /// Returns the account that the sender was signed in to, if the message records one.
     pub fn author(&self) -> Option<&NamedAccount> {
         self.attribution.as_ref()?.author.as_ref()
     }
+}
+
+/// Returns whether `tag`, a `key=value` pair in wire format, is a typing notification.
+pub fn is_typing_tag(tag: &str) -> bool {
+    matches!(tag.split('=').next(), Some("+typing" | "+draft/typing"))
 }
 
 /// Returns the size in bytes of the reaction that `tags` add or remove, or `None` if they contain no

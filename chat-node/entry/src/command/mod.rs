@@ -28,7 +28,7 @@ pub use self::{
     file::{FileCommand, FileId, FileOwner, FileReservation},
     hook::{HookMessage, HookRate, IdempotencyKey},
     identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
-    message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
+    message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, is_typing_tag, reaction_bytes},
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     preference::{NotificationLevel, Preference},
     push::{PushCommand, PushTarget, VapidKey},

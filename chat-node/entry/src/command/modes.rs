@@ -132,6 +132,8 @@ pub enum ChannelFlag {
     OnlyAccountsSpeak,
     /// Mode `H`: only members with a rank can notify everyone with `@here` and `@channel`.
     RestrictedBroadcasts,
+    /// Mode `u`: clients are not told about members who have no rank.
+    Auditorium,
 }
 
 impl ChannelFlag {
@@ -145,6 +147,7 @@ impl ChannelFlag {
             Self::AccountsOnly => Feature::AccountsOnlyMode.level(),
             Self::OnlyAccountsSpeak => Feature::OnlyAccountsSpeakMode.level(),
             Self::RestrictedBroadcasts => Feature::RestrictedBroadcastsMode.level(),
+            Self::Auditorium => Feature::Auditoriums.level(),
         }
     }
 }

@@ -69,6 +69,10 @@ pub use self::deletions::DeletionRules;
 /// feature level 5), an idle shard therefore gets a no-op entry at this interval.
 const DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
+/// Maximum number of quitting users that [`BackgroundJobs::run`] examines. It is called after every batch of the log,
+/// so examining all of them would take quadratic time when a crowd leaves. [`BackgroundJobs::tick`] examines the rest.
+const MAX_CLOSING_USERS_PER_RUN: usize = 1_024;
+
 /// How the settings in this node's configuration file get their revision number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingsRevision {
@@ -289,7 +293,7 @@ impl BackgroundJobs {
         if !self.leadership.is_leader {
             return job_requests.requests;
         }
-        for (user, closing) in room.replicas.directory().closing() {
+        for (user, closing) in room.replicas.directory().closing().take(MAX_CLOSING_USERS_PER_RUN) {
             remove_closing_user(room, user, closing, &mut job_requests);
         }
         propagate_account_deletions(room, &mut job_requests);
@@ -438,6 +442,9 @@ impl BackgroundJobs {
         let now = job_requests.now;
         let directory = room.replicas.directory();
         let shards = room.replicas.channels();
+        for (user, closing) in directory.closing().skip(MAX_CLOSING_USERS_PER_RUN) {
+            remove_closing_user(room, user, closing, job_requests);
+        }
         for user in directory.expired_absent_users(now.unix_ms) {
             let command = Command::Directory(DirectoryCommand::CloseAbsentUser { user });
             job_requests.request_once(Job::EndAbsence(user), ShardId::DIRECTORY, command);

@@ -24,12 +24,12 @@ pub(super) fn sync_provider_rights(room: &RoomView, job_requests: &mut JobReques
             Command::Directory(command),
         );
     }
-    // Rooms without an identity provider skip the scan of all channel members.
+    // Rooms without an identity provider skip the scan of all channels.
     if room.config.identity_provider.is_none() {
         return;
     }
     for channel in room.replicas.channels().iter().flat_map(ChannelShard::channels) {
-        for (&user, member) in channel.members.iter().filter(|(_, member)| member.has_provider_rank()) {
+        for (user, member) in channel.members.with_provider_rank() {
             let Some(found) = directory.user(user) else { continue };
             let account = directory.account_of(user);
             let set =

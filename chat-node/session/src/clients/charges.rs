@@ -1,11 +1,16 @@
 //! Charges the cost of a command to the limits of the client's address.
 
 use chat_protocol::name::split_status_target;
-use chat_state::ids::{ChannelId, UserId};
+use chat_state::{
+    channels::{Channel, Member},
+    ids::UserId,
+};
 
 use crate::{
-    clients::context::CommandContext, connection::pending_commands::PendingKind,
-    rate_limits::storage_quota::StoredItem, room::replicas::Replicas,
+    clients::context::CommandContext,
+    connection::{pending_commands::PendingKind, table::Connections},
+    rate_limits::storage_quota::StoredItem,
+    room::replicas::Replicas,
 };
 
 impl<Who> CommandContext<'_, Who> {
@@ -31,7 +36,7 @@ impl<Who> CommandContext<'_, Who> {
     pub(super) fn charge_last_proposal(&mut self, user: UserId, kind: &PendingKind) {
         let Some(address) = self.connection().limited_address else { return };
         let bytes = self.clients.proposals.last_request_bytes();
-        let recipients = estimate_recipients(&self.room.replicas, user, kind);
+        let recipients = estimate_recipients(&self.room.replicas, &self.clients.connections, user, kind);
         self.clients.address_budgets.charge_proposal(address, bytes, recipients);
     }
 
@@ -45,24 +50,46 @@ impl<Who> CommandContext<'_, Who> {
 }
 
 /// Estimates how many channel members are sent a line if the command `kind` of `user` succeeds.
-fn estimate_recipients(replicas: &Replicas, user: UserId, kind: &PendingKind) -> usize {
-    let member_count =
-        |id: ChannelId| replicas.shard(id.shard).channel(id).map_or(0, |channel| channel.members.len());
+fn estimate_recipients(
+    replicas: &Replicas,
+    connections: &Connections,
+    user: UserId,
+    kind: &PendingKind,
+) -> usize {
+    let presence_recipients = |channel| estimate_presence_recipients(connections, channel, user);
     match kind {
         PendingKind::Message { target: name, .. }
         | PendingKind::Redact { target: name, .. }
-        | PendingKind::Join { name, .. }
-        | PendingKind::Part { name }
         | PendingKind::Topic { name }
         | PendingKind::Kick { name, .. }
         | PendingKind::Invite { name, .. }
         | PendingKind::Mode { name } => {
             let (_, name) = split_status_target(name, "~&@%+");
-            replicas.find_channel(name).map_or(0, |channel| member_count(channel.id))
+            replicas.find_channel(name).map_or(0, |channel| channel.members.len())
         }
-        PendingKind::Nick { .. } | PendingKind::Away | PendingKind::RealName => {
-            replicas.channels_of(user).map(member_count).sum()
+        PendingKind::Join { name, .. } | PendingKind::Part { name } => {
+            replicas.find_channel(name).map_or(0, presence_recipients)
         }
+        PendingKind::Nick { .. } | PendingKind::Away | PendingKind::RealName => replicas
+            .channels_of(user)
+            .filter_map(|id| replicas.channel_by_id(id))
+            .map(presence_recipients)
+            .sum(),
         _ => 0,
+    }
+}
+
+/// Estimates how many members of `channel` are sent a presence update (such as JOIN) about `user`.
+///
+/// The share of clients that request the members of a large channel on demand is assumed to be the same on all workers.
+fn estimate_presence_recipients(connections: &Connections, channel: &Channel, user: UserId) -> usize {
+    if channel.is_auditorium() && !channel.member(user).is_some_and(Member::has_rank) {
+        return 0;
+    }
+    let local = connections.subscriber_counts(channel.id);
+    if channel.is_large() && local.all > 0 {
+        channel.members.len() * local.with_live_lists / local.all
+    } else {
+        channel.members.len()
     }
 }

@@ -13,6 +13,7 @@ use crate::{
         Connection,
         pending_commands::{Pending, PendingKind, ReplyTarget},
     },
+    rate_limits::pending_joins::ExpectedList,
     room::RoomView,
     types::{ConnectionId, Identity, Random},
 };
@@ -92,6 +93,12 @@ impl<Who> CommandContext<'_, Who> {
     /// Makes the worker retry the connection's next line on its next tick.
     pub(crate) fn retry_next_tick(&mut self) {
         self.clients.retry_next_tick(self.id);
+    }
+
+    /// Returns whether the client may propose a JOIN that causes these member lists now. If not, the connection is
+    /// scheduled again when enough other joins have completed.
+    pub(crate) fn admit_join(&mut self, lists: Vec<ExpectedList>) -> bool {
+        self.clients.pending_joins.admit(self.id, lists)
     }
 
     pub(crate) fn close(&mut self, reason: CloseReason) {

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use crate::{
     clients::Clients,
-    connection::{output_buffer::Span, pending_commands::ReplyTarget},
+    connection::{output_buffer::Span, pending_commands::ReplyTarget, table::Recipients},
     lines::{
         Body, RecipientTags,
         encode::{LineFormat, frame_with},
@@ -30,7 +30,7 @@ impl Clients {
         requester: Option<ReplyTarget>,
         body: &Body<'_>,
     ) {
-        let receivers = self.connections.of_channel(channel).to_vec();
+        let receivers = Recipients::from(self.connections.of_channel(channel));
         self.send_to_all(room, shard, event, &receivers, requester, body);
     }
 
@@ -40,7 +40,7 @@ impl Clients {
         room: &RoomView,
         shard: ShardId,
         event: &Event,
-        receivers: &[ConnectionId],
+        receivers: &Recipients,
         requester: Option<ReplyTarget>,
         body: &Body<'_>,
     ) {
@@ -58,11 +58,12 @@ impl Clients {
         room: &RoomView,
         shard: ShardId,
         event: &Event,
-        receivers: &[ConnectionId],
+        receivers: &Recipients,
         skip: Option<ConnectionId>,
         body: &Body<'_>,
     ) -> u64 {
-        if receivers.iter().all(|id| Some(*id) == skip) {
+        let Recipients { immediate, deferred } = receivers;
+        if immediate.iter().chain(deferred).all(|id| Some(*id) == skip) {
             return 0;
         }
         let mark = self.connections.next_broadcast_id();
@@ -71,7 +72,7 @@ impl Clients {
         self.shared_lines.make_space(self.connections.output_buffers());
         let mut encoded: SmallVec<[(LineFormat, Span); 8]> = SmallVec::new();
         let (mut reached, mut too_slow) = (0, Vec::new());
-        for id in receivers.iter().filter(|id| Some(**id) != skip) {
+        for (nth, id) in immediate.iter().chain(deferred).enumerate().filter(|(_, id)| Some(**id) != skip) {
             let Some(connection) = self.connections.find_mut(*id) else { continue };
             if connection.identity().is_none() {
                 continue;
@@ -89,8 +90,12 @@ impl Clients {
                 line
             });
             connection.output.buffer_mut().push(line, &mut self.shared_lines);
-            if connection.output.mark_dirty(room.now) {
-                self.dirty.push(*id);
+            if nth < immediate.len() {
+                if connection.output.mark_dirty(room.now) {
+                    self.dirty.push(*id);
+                }
+            } else if connection.output.mark_deferred(room.now) {
+                self.deferred_writes.push(*id);
             }
             if connection.exceeds_send_queue(room.config.limits.max_waiting_output) {
                 too_slow.push(*id);

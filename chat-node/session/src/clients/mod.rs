@@ -10,6 +10,7 @@ mod charges;
 mod checks;
 mod closing;
 pub(crate) mod context;
+mod deferred_writes;
 mod fan_out;
 mod labels;
 mod output;
@@ -18,10 +19,11 @@ mod replies;
 use std::mem;
 
 use crate::{
+    clients::deferred_writes::DeferredWrites,
     close::CloseReason,
-    connection::{output_buffer::SharedLines, table::Connections},
+    connection::{output_buffer::SharedLines, pending_commands::PendingKind, table::Connections},
     log::ProposalQueue,
-    rate_limits::{addresses::AddressBudgets, storage_quota::StorageQuotas},
+    rate_limits::{addresses::AddressBudgets, pending_joins::PendingJoins, storage_quota::StorageQuotas},
     room::RoomView,
     types::{ConnectionId, Counters, Now, Random},
 };
@@ -36,6 +38,7 @@ pub(crate) struct Clients {
     pub(crate) address_budgets: AddressBudgets,
     pub(crate) counters: Counters,
     storage_quotas: StorageQuotas,
+    pending_joins: PendingJoins,
     shared_lines: SharedLines,
     random: Box<dyn Random>,
     /// Connections whose next queued line is ready to run.
@@ -44,6 +47,7 @@ pub(crate) struct Clients {
     retry_on_tick: Vec<ConnectionId>,
     /// Connections that have new output.
     dirty: Vec<ConnectionId>,
+    deferred_writes: DeferredWrites,
     /// Connections that the I/O layer must close.
     closing: Vec<(ConnectionId, CloseReason)>,
     /// Paused connections whose sockets may be read again.
@@ -58,11 +62,13 @@ impl Clients {
             address_budgets: AddressBudgets::default(),
             counters: Counters::default(),
             storage_quotas: StorageQuotas::default(),
+            pending_joins: PendingJoins::default(),
             shared_lines: SharedLines::default(),
             random,
             runnable: Vec::new(),
             retry_on_tick: Vec::new(),
             dirty: Vec::new(),
+            deferred_writes: DeferredWrites::default(),
             closing: Vec::new(),
             unpaused: Vec::new(),
         }
@@ -95,6 +101,23 @@ impl Clients {
 
     pub(crate) fn schedule_retries(&mut self) {
         self.runnable.append(&mut self.retry_on_tick);
+        self.release_completed_joins();
+    }
+
+    /// Schedules the connections whose JOIN was waiting for joins that have completed since.
+    pub(crate) fn schedule_waiting_joins(&mut self) {
+        if self.pending_joins.has_waiting() {
+            self.release_completed_joins();
+        }
+    }
+
+    fn release_completed_joins(&mut self) {
+        let is_joining = |id| {
+            let mut pending = self.connections.find(id).into_iter().flat_map(|found| &found.commands.pending);
+            pending.any(|pending| matches!(pending.kind, PendingKind::Join { .. }))
+        };
+        // The connection that is scheduled last runs first.
+        self.runnable.extend(self.pending_joins.release(is_joining).into_iter().rev());
     }
 
     pub(crate) fn next_scheduled(&mut self) -> Option<ConnectionId> {

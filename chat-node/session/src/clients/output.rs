@@ -9,7 +9,7 @@ use crate::{
     },
     connection::history_read::HistoryReply,
     lines::encode::frame,
-    room::RoomView,
+    room::{RoomView, backpressure::MemoryPressure},
     types::{ConnectionId, Framing},
 };
 
@@ -73,8 +73,17 @@ impl Clients {
         true
     }
 
-    /// Returns the connections that got new output since the last call, without duplicates.
-    pub(crate) fn take_dirty(&mut self) -> Vec<ConnectionId> {
+    /// Returns the connections to write to, without duplicates: those that got new output since the last call, and
+    /// those whose deferred output is due.
+    pub(crate) fn take_dirty(&mut self, room: &RoomView) -> Vec<ConnectionId> {
+        // Under memory pressure, clients with unsent output are disconnected as slow readers.
+        let may_defer = room.memory_pressure() == MemoryPressure::Low;
+        let (writes, now_ms) = (&mut self.deferred_writes, room.now.monotonic_ms);
+        while let Some(id) = if may_defer { writes.pop_due(now_ms) } else { writes.pop() } {
+            if self.connections.find_mut(id).is_some_and(|connection| connection.output.end_deferral()) {
+                self.dirty.push(id);
+            }
+        }
         let dirty = mem::take(&mut self.dirty);
         for id in &dirty {
             if let Some(connection) = self.connections.find_mut(*id) {

@@ -1,13 +1,13 @@
-//! The channel commands JOIN, PART, TOPIC and NAMES.
+//! The channel commands JOIN, PART and TOPIC.
 
 use std::sync::Arc;
 
 use chat_features::Feature;
-use chat_protocol::{Capability, Line, LineWriter, name, numeric};
+use chat_protocol::{Capability, Line, casemap, name, numeric};
 use chat_state::{
-    channels::{Channel, Member},
+    channels::Channel,
     command::{ChannelCommand, ChannelFlag, Command},
-    directory::{Account, User},
+    directory::Account,
     ids::{ShardId, UserId},
 };
 
@@ -17,14 +17,14 @@ use crate::{
         account_channels::{announce_account_to_shard, prepare_account_join, remove_from_account_channels},
         channel_info::send_channel_info,
         channel_service::registration::{charge_registration, require_kept_channels},
-        long_reply::{WorkBudget, new_names_reply, send_long_reply},
+        long_reply::names_reply_capacity,
+        names::{send_implicit_names, typical_entry_bytes},
         params::{check_member_or_server_operator, check_membership, require_channel, split_unique_names},
         read_marker::send_read_marker,
     },
     connection::pending_commands::{JoinTarget, JoinTargets, PendingKind},
-    lines::to_protocol_rank,
-    rate_limits::storage_quota::StoredItem,
-    room::replicas::{ChannelRef, Replicas},
+    rate_limits::{pending_joins::ExpectedList, storage_quota::StoredItem},
+    room::replicas::ChannelRef,
     types::{Identity, LineOutcome},
 };
 
@@ -61,6 +61,10 @@ pub(crate) fn handle_join(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineO
     if !cx.ensure_shard_access(&shards) {
         return LineOutcome::Wait;
     }
+    let lists = names.iter().filter(|name| valid(name)).filter_map(|name| expected_list(cx, name)).collect();
+    if !cx.admit_join(lists) {
+        return LineOutcome::Wait;
+    }
     let mut targets = JoinTargets::new();
     for name in names {
         let key =
@@ -73,6 +77,18 @@ pub(crate) fn handle_join(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineO
     }
     join_next_channel(cx, targets);
     LineOutcome::Done
+}
+
+/// Describes the member list that the client will receive when it joins the channel `name`. Returns `None` if the list
+/// does not grow with the channel.
+fn expected_list(cx: &CommandContext<'_>, name: &str) -> Option<ExpectedList> {
+    let channel = cx.room.replicas.find_channel(name);
+    Some(ExpectedList {
+        entry_bytes: typical_entry_bytes(cx.connection(), channel)?,
+        folded_name: casemap::fold(name).into(),
+        member_count: channel.map_or(0, |channel| channel.members.len()),
+        max_bytes: names_reply_capacity(cx),
+    })
 }
 
 /// Submits a join of the first channel in `targets` to the log. The next channel is joined once that join
@@ -197,24 +213,13 @@ fn show_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) {
     let Some(channel) = cx.room.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
         return;
     };
-    let member = channel.members.contains_key(&cx.identity.user);
+    let member = channel.member(cx.identity.user).is_some();
     if !member && channel.has(ChannelFlag::Secret) {
         cx.send_numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
     } else if channel.topic.is_none() {
         cx.send_numeric(numeric::RPL_NOTOPIC, &[&channel_ref.name]);
     } else {
         send_topic_if_set(cx, channel_ref);
-    }
-}
-
-pub(crate) fn handle_names(cx: &mut CommandContext<'_>, line: &Line<'_>) {
-    let Some(names) = line.params.non_empty(0) else {
-        cx.send_numeric(numeric::RPL_ENDOFNAMES, &["*"]);
-        return;
-    };
-    for name in split_unique_names(names) {
-        let channel_ref = cx.room.replicas.channel(name);
-        send_names(cx, channel_ref.as_ref(), name);
     }
 }
 
@@ -244,107 +249,18 @@ pub(crate) fn send_topic_and_names<Who>(cx: &mut CommandContext<'_, Who>, channe
     {
         send_read_marker(cx, user, &channel_ref.name);
     }
-    let connection = cx.connection();
-    if !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames) {
-        send_names(cx, Some(channel_ref), &channel_ref.name);
+    if let Some(channel) = cx.room.replicas.channel_by_id(channel_ref.id) {
+        send_implicit_names(cx, channel);
     }
     if cx.connection().has(Capability::ChannelInfo) {
         send_channel_info(cx, channel_ref.id);
     }
 }
 
-/// Sends the NAMES reply for a channel. The member list is omitted if the channel is hidden from the
-/// user.
-fn send_names<Who>(cx: &mut CommandContext<'_, Who>, channel_ref: Option<&ChannelRef>, requested_name: &str) {
-    let client = cx.client_name();
-    let connection = cx.connection();
-    let requester = connection.attached_identity().map(|identity| identity.user);
-    let style = NamesFormat {
-        multi_prefix: connection.has(Capability::MultiPrefix),
-        userhost_in_names: connection.has(Capability::UserhostInNames),
-    };
-    let channel = channel_ref
-        .and_then(|channel_ref| cx.room.replicas.shard(channel_ref.id.shard).channel(channel_ref.id));
-    let mut reply = new_names_reply(cx);
-    reply.record_work(channel.map_or(0, |channel| channel.members.len()) * WorkBudget::SCAN_COST);
-    if let Some(channel) = channel.filter(|channel| is_channel_visible(channel, requester)) {
-        let symbol = if channel.has(ChannelFlag::Secret) { "@" } else { "=" };
-        let mut has_space = true;
-        let line = |out: &mut Vec<u8>, text: &str| {
-            LineWriter::begin(out)
-                .numeric(&cx.room.config.server_name, numeric::RPL_NAMREPLY, &client)
-                .param(symbol)
-                .param(&channel.name)
-                .trailing(text);
-        };
-        let mut add = |text: &str| reply.add(|out| line(out, text));
-        let capacity = 510usize
-            .saturating_sub(cx.room.config.server_name.len() + client.len() + channel.name.len() + 12);
-        let append = |text: &mut String, user: &User, member: &Member| {
-            text.extend(rank_symbols(member, style.multi_prefix));
-            text.push_str(if style.userhost_in_names { &user.prefix } else { &user.nick });
-        };
-        let mut text = String::new();
-        for (user, member) in visible_members(&cx.room.replicas, channel, requester) {
-            let before = text.len();
-            if before > 0 {
-                text.push(' ');
-            }
-            append(&mut text, user, member);
-            if before > 0 && text.len() > capacity {
-                has_space = add(&text[..before]);
-                if !has_space {
-                    break;
-                }
-                text.drain(..=before);
-            }
-        }
-        has_space = has_space && (text.is_empty() || add(&text));
-        let own =
-            requester.and_then(|own| Some((cx.room.replicas.directory().user(own)?, channel.member(own)?)));
-        if let Some((user, member)) = own.filter(|_| !has_space) {
-            // The list was truncated. Add the client's own nick, or it would assume that it was removed.
-            text.clear();
-            append(&mut text, user, member);
-            reply.force_add(|out| line(out, &text));
-        }
-    }
-    send_long_reply(cx, "NAMES", reply);
-    let shown = channel_ref.map_or(requested_name, |channel_ref| &channel_ref.name);
-    cx.send_numeric(numeric::RPL_ENDOFNAMES, &[shown]);
-}
-
-/// Returns the channel members that `requester` may see. Invisible users are only shown to other members.
-fn visible_members<'a>(
-    replicas: &'a Replicas,
-    channel: &'a Channel,
-    requester: Option<UserId>,
-) -> impl Iterator<Item = (&'a User, &'a Member)> {
-    let inside = requester.is_some_and(|requester| channel.members.contains_key(&requester));
-    channel.members.iter().filter_map(move |(user, member)| {
-        let user = replicas.directory().user(*user)?;
-        (inside || !user.modes.invisible).then_some((user, member))
-    })
-}
-
-/// Returns a member's prefix symbols, such as `@+`. Only the highest is returned unless `multi_prefix` is
-/// set.
-pub(super) fn rank_symbols(member: &Member, multi_prefix: bool) -> impl Iterator<Item = char> {
-    let symbols = member.prefixes().map(|rank| to_protocol_rank(rank).prefix());
-    symbols.take(if multi_prefix { usize::MAX } else { 1 })
-}
-
 /// Returns whether `requester` can see the channel. Secret channels are only visible to their members.
 pub(super) fn is_channel_visible(channel: &Channel, requester: Option<UserId>) -> bool {
     !channel.has(ChannelFlag::Secret)
-        || requester.is_some_and(|requester| channel.members.contains_key(&requester))
-}
-
-/// Formatting options for a NAMES reply, which depend on the client's capabilities.
-#[derive(Clone, Copy)]
-struct NamesFormat {
-    multi_prefix: bool,
-    userhost_in_names: bool,
+        || requester.is_some_and(|requester| channel.member(requester).is_some())
 }
 
 /// Rejects a JOIN that would create a kept channel, because the channel cannot be registered.

@@ -4,7 +4,7 @@
 use chat_protocol::{Line, LineWriter, wire_sizes::MAX_BODY_TEXT_BYTES, write::pack_words};
 use chat_state::{
     channels::{Channel, ChannelShard},
-    ids::ChannelId,
+    ids::{ChannelId, UserId},
 };
 
 use crate::{
@@ -35,6 +35,11 @@ fn lifetime(shard: &ChannelShard, channel: &Channel) -> &'static str {
     }
 }
 
+/// Returns whether accounts that are not in the channel at the moment are listed as its absent members.
+pub(super) fn lists_absent_members(shard: &ChannelShard, channel: &Channel) -> bool {
+    lifetime(shard, channel) != TEMPORARY
+}
+
 /// Handles the CHANNELINFO command.
 pub(crate) fn handle_channelinfo(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let channel = require_channel(cx, line.params.get_or_empty(0));
@@ -48,7 +53,7 @@ pub(crate) fn handle_channelinfo(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         LineWriter::begin(out).command(server, "ABSENT").param(&channel.name).param(list).finish();
     };
     let mut reply = new_long_reply(cx);
-    for names in pack_words(absent_members(cx.room, channel.id, &budget), capacity) {
+    for names in pack_words(absent_members(cx.room, channel.id, cx.identity.user, &budget), capacity) {
         reply.add(|out| write_line(out, &names.replace(' ', ",")));
     }
     reply.force_add(|out| write_line(out, "*"));
@@ -76,10 +81,17 @@ pub(crate) fn send_channel_info<Who>(cx: &mut CommandContext<'_, Who>, channel: 
 }
 
 /// Returns the names of the accounts that have joined the channel and not parted, but have no user in it
-/// at the moment. A temporary channel has no absent members.
-fn absent_members<'a>(room: &'a RoomView, channel: ChannelId, budget: &WorkBudget) -> Vec<&'a str> {
+/// at the moment. A temporary channel has no absent members, and an auditorium may hide them from `viewer`.
+fn absent_members<'a>(
+    room: &'a RoomView,
+    channel: ChannelId,
+    viewer: UserId,
+    budget: &WorkBudget,
+) -> Vec<&'a str> {
     let shard = room.replicas.shard(channel.shard);
-    let Some(channel) = shard.channel(channel).filter(|channel| lifetime(shard, channel) != TEMPORARY) else {
+    let is_listed =
+        |channel: &&Channel| lists_absent_members(shard, channel) && channel.shows_all_members_to(viewer);
+    let Some(channel) = shard.channel(channel).filter(is_listed) else {
         return Vec::new();
     };
     let directory = room.replicas.directory();

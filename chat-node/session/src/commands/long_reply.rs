@@ -1,4 +1,4 @@
-//! Size and work limits for replies that can be long (WHO, LIST, NAMES, CHANNELINFO).
+//! Size and work limits for replies that can be long (WHO, LIST, NAMES, MEMBERS, CHANNELINFO).
 //!
 //! A reply is limited by the free space in the connection's output buffer, and by how long one command may
 //! block its worker thread.
@@ -87,12 +87,14 @@ pub(super) fn new_long_reply<Who>(cx: &CommandContext<'_, Who>) -> LongReply {
     LongReply { lines: Vec::new(), capacity: cx.reply_capacity(), truncated: false, work: 0 }
 }
 
-/// Creates a buffer for a NAMES reply.
-///
-/// The buffer is 50 % larger than for other replies, because NAMES has no pagination.
 pub(super) fn new_names_reply<Who>(cx: &CommandContext<'_, Who>) -> LongReply {
+    LongReply { capacity: names_reply_capacity(cx), ..new_long_reply(cx) }
+}
+
+/// Returns the maximum size of a NAMES reply. It is 50 % larger than for other replies, because NAMES has no pagination.
+pub(super) fn names_reply_capacity<Who>(cx: &CommandContext<'_, Who>) -> usize {
     let capacity = cx.reply_capacity();
-    LongReply { capacity: capacity + capacity / 2, ..new_long_reply(cx) }
+    capacity + capacity / 2
 }
 
 /// Sends a buffered reply, followed by `NOTE TOO_MANY_MATCHES` if it was truncated.

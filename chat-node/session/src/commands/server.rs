@@ -136,7 +136,9 @@ pub(crate) fn handle_help(
 const UNLIMITED_TARGETS: usize = wire_sizes::MAX_BODY_TEXT_BYTES / 2;
 
 pub(crate) fn send_isupport<Who>(cx: &mut CommandContext<'_, Who>) {
-    let (flags, ranks) = if cx.room.replicas.supports(Feature::RestrictedBroadcastsMode) {
+    let (flags, ranks) = if cx.room.replicas.supports(Feature::Auditoriums) {
+        ("fl,CHMRimnstu", Rank::ALL)
+    } else if cx.room.replicas.supports(Feature::RestrictedBroadcastsMode) {
         ("fl,CHMRimnst", Rank::ALL)
     } else if cx.room.replicas.supports(Feature::OnlyAccountsSpeakMode) {
         ("fl,CMRimnst", Rank::ALL)

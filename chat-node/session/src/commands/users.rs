@@ -10,10 +10,8 @@ use chat_state::{
 };
 
 use crate::{
-    clients::context::CommandContext,
-    commands::{channel::rank_symbols, server::is_this_server},
-    connection::pending_commands::PendingKind,
-    fixed_limits::MAX_REAL_NAME_BYTES,
+    clients::context::CommandContext, commands::server::is_this_server,
+    connection::pending_commands::PendingKind, fixed_limits::MAX_REAL_NAME_BYTES, lines::rank_symbols,
     room::replicas::Replicas,
 };
 
@@ -107,7 +105,7 @@ fn whois_channels(cx: &CommandContext<'_>, requester: UserId, target: UserId, us
         .flat_map(|shard| shard.channels_of(target).filter_map(|channel| shard.channel(channel)));
     let shown = channels.filter(|channel| {
         let open = !channel.has(chat_state::command::ChannelFlag::Secret) && !user.modes.invisible;
-        open || channel.member(requester).is_some()
+        (open || channel.member(requester).is_some()) && channel.shows_member_to(target, requester)
     });
     shown
         .filter_map(|channel| {

@@ -17,9 +17,10 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     commands::{
-        channel::{is_channel_visible, rank_symbols},
+        channel::is_channel_visible,
         long_reply::{WorkBudget, new_long_reply, send_long_reply},
     },
+    lines::rank_symbols,
     room::replicas::Replicas,
 };
 
@@ -121,11 +122,15 @@ fn who_entries_of_channel<'a>(
     channel.filter(|channel| is_channel_visible(channel, Some(requester))).into_iter().flat_map(
         move |channel| {
             let inside = channel.member(requester).is_some();
-            let members = channel.members.iter().take_while(|_| budget.try_spend(WorkBudget::SCAN_COST));
-            members.filter_map(move |(id, member)| {
-                let user = replicas.directory().user(*id)?;
+            let members: Box<dyn Iterator<Item = _>> = if channel.shows_all_members_to(requester) {
+                Box::new(channel.members.iter())
+            } else {
+                Box::new(channel.ranked_members_and(requester))
+            };
+            members.take_while(|_| budget.try_spend(WorkBudget::SCAN_COST)).filter_map(move |(id, member)| {
+                let user = replicas.directory().user(id)?;
                 (inside || !user.modes.invisible)
-                    .then(|| who_entry(replicas, *id, user, Some((channel, member))))
+                    .then(|| who_entry(replicas, id, user, Some((channel, member))))
             })
         },
     )
@@ -144,16 +149,14 @@ fn choose_who_channel<'a>(
 ) -> Option<(&'a Channel, &'a Member)> {
     // Search only the shards that the user has accessed, since the room may have many more.
     let shards = || user.shards.iter().map(|shard| replicas.shard(*shard));
-    let channels = || shards().flat_map(|shard| shard.channels_of(id).map(move |at| (shard, at)));
-    let shared = channels().find(|(_, channel)| requester_channels.contains(channel));
-    let open = || {
-        let mut open = channels().filter(|(shard, at)| {
-            shard.channel(*at).is_some_and(|channel| is_channel_visible(channel, Some(requester)))
-        });
-        if user.modes.invisible { None } else { open.next() }
+    let channels = || {
+        let joined = shards().flat_map(|shard| shard.channels_of(id).filter_map(|at| shard.channel(at)));
+        joined.filter(|channel| channel.shows_member_to(id, requester))
     };
-    let (shard, at) = shared.or_else(open)?;
-    let channel = shard.channel(at)?;
+    let shared = channels().find(|channel| requester_channels.contains(&channel.id));
+    let open =
+        || channels().find(|channel| !user.modes.invisible && is_channel_visible(channel, Some(requester)));
+    let channel = shared.or_else(open)?;
     Some((channel, channel.member(id)?))
 }
 

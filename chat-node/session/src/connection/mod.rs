@@ -12,6 +12,7 @@ pub(crate) mod pending_commands;
 pub(crate) mod registration;
 pub(crate) mod resume_status;
 pub(crate) mod sign_in;
+mod subscribers;
 pub(crate) mod table;
 
 use std::{net::IpAddr, sync::Arc};
@@ -19,6 +20,8 @@ use std::{net::IpAddr, sync::Arc};
 use chat_protocol::Capability;
 use chat_state::{command::MessageKind, ids::Position};
 use contract::config::ConnectionLimits;
+
+use chat_state::replay::MemberLists;
 
 use crate::{
     connection::{
@@ -126,6 +129,11 @@ impl Connection {
 
     pub(crate) fn has(&self, capability: Capability) -> bool {
         self.capabilities.contains(capability)
+    }
+
+    /// Returns how the client learns the members of large channels. This cannot change after registration.
+    pub(crate) fn member_lists(&self) -> MemberLists {
+        if self.has(Capability::Members) { MemberLists::OnDemand } else { MemberLists::Live }
     }
 
     /// Returns whether the client's own messages of this kind are echoed back to it.

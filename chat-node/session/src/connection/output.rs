@@ -22,6 +22,8 @@ pub(crate) struct Output {
     last_broadcast: u64,
     /// Whether the connection is in the list of connections that the I/O layer must write to.
     is_dirty: bool,
+    /// Whether the connection is in the queue of deferred writes.
+    is_deferred: bool,
     /// Whether the final ERROR line was written. No output may follow it.
     is_closed: bool,
     /// Whether the client closed the connection without reading all of its output.
@@ -46,6 +48,7 @@ impl Output {
             last_queued_ms: now.monotonic_ms,
             last_broadcast: 0,
             is_dirty: false,
+            is_deferred: false,
             is_closed: false,
             is_undelivered: false,
         }
@@ -83,6 +86,20 @@ impl Output {
     pub(crate) fn mark_dirty(&mut self, now: Now) -> bool {
         self.last_queued_ms = now.monotonic_ms;
         !mem::replace(&mut self.is_dirty, true)
+    }
+
+    /// Records that output was added whose write may be deferred. Returns `true` if no write is scheduled yet, so that
+    /// the caller must queue one.
+    pub(crate) fn mark_deferred(&mut self, now: Now) -> bool {
+        self.last_queued_ms = now.monotonic_ms;
+        !self.is_dirty && !mem::replace(&mut self.is_deferred, true)
+    }
+
+    /// Records that the connection has left the queue of deferred writes. Returns `true` if it has output for which no
+    /// other write is scheduled, and marks it as dirty in that case.
+    pub(crate) fn end_deferral(&mut self) -> bool {
+        self.is_deferred = false;
+        self.unsent_bytes() > 0 && !mem::replace(&mut self.is_dirty, true)
     }
 
     pub(crate) fn clear_dirty(&mut self) {

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use chat_state::ids::{ChannelId, SessionId, UserId};
+use chat_state::{
+    ids::{ChannelId, SessionId, UserId},
+    work,
+};
 
 use crate::{
-    connection::{Connection, output_buffer::OutputBuffer},
+    connection::{Connection, output_buffer::OutputBuffer, subscribers::Subscribers},
     types::{ConnectionId, Identity},
 };
 
@@ -15,16 +18,60 @@ type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>
 
 const EXPECT_CONNECTION: &str = "the I/O layer has not removed the connection";
 
+/// The connections that receive a line. A connection may be listed more than once.
+#[derive(Default)]
+pub(crate) struct Recipients {
+    pub(crate) immediate: Vec<ConnectionId>,
+    /// The connections to which the line may be written later, together with other lines.
+    pub(crate) deferred: Vec<ConnectionId>,
+}
+
+impl<List: Into<Vec<ConnectionId>>> From<List> for Recipients {
+    fn from(immediate: List) -> Self {
+        Self { immediate: immediate.into(), deferred: Vec::new() }
+    }
+}
+
+impl Recipients {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.immediate.is_empty() && self.deferred.is_empty()
+    }
+
+    pub(crate) fn retain(&mut self, keep: impl Fn(&ConnectionId) -> bool) {
+        self.immediate.retain(&keep);
+        self.deferred.retain(&keep);
+    }
+}
+
+/// The number of a channel's connections on this worker.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct SubscriberCounts {
+    pub(crate) all: usize,
+    pub(crate) with_live_lists: usize,
+}
+
+/// Connections that must be sent a user's QUIT.
+struct QuitWatchers {
+    recipients: Recipients,
+    /// The value of [`Connections::bind_count`] when the recipients were recorded. A connection that was bound later
+    /// has only reused the ID of a recipient.
+    bind_count: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct Connections {
     slots: Vec<Option<Box<Connection>>>,
     free: Vec<ConnectionId>,
     by_session: HashMap<SessionId, ConnectionId>,
     by_user: HashMap<UserId, Vec<ConnectionId>>,
-    by_channel: HashMap<ChannelId, Vec<ConnectionId>>,
+    by_channel: HashMap<ChannelId, Subscribers>,
     /// For each user who is quitting, the connections that must be sent the QUIT message. Connections are
     /// added as each channel shard removes the user.
-    quit_watchers: BTreeMap<UserId, Vec<ConnectionId>>,
+    quit_watchers: BTreeMap<UserId, Vec<QuitWatchers>>,
+    /// Number of connections that have been bound to a session so far.
+    bind_count: u64,
+    /// For each slot, the value of `bind_count` after its latest connection was bound.
+    bound_at: Vec<u64>,
     broadcasts: u64,
 }
 
@@ -36,6 +83,7 @@ impl Connections {
             return id;
         }
         self.slots.push(connection);
+        self.bound_at.push(0);
         ConnectionId(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 connections"))
     }
 
@@ -81,6 +129,8 @@ impl Connections {
 
     /// Associates a connection with its session and user.
     pub(crate) fn bind(&mut self, id: ConnectionId, identity: Identity) {
+        self.bind_count += 1;
+        self.bound_at[id.0 as usize] = self.bind_count;
         self.by_session.insert(identity.session, id);
         self.by_user.entry(identity.user).or_default().push(id);
     }
@@ -95,12 +145,14 @@ impl Connections {
         if self.by_session.get(&identity.session) == Some(&id) {
             self.by_session.remove(&identity.session);
         }
-        retain(&mut self.by_user, &identity.user, |other| *other != id);
-        for channel in channels {
-            retain(&mut self.by_channel, &channel, |other| *other != id);
+        if let Some(connections) = self.by_user.get_mut(&identity.user) {
+            connections.retain(|other| *other != id);
+            if connections.is_empty() {
+                self.by_user.remove(&identity.user);
+            }
         }
-        for watchers in self.quit_watchers.values_mut() {
-            watchers.retain(|other| *other != id);
+        for channel in channels {
+            self.unsubscribe(id, channel);
         }
     }
 
@@ -114,64 +166,78 @@ impl Connections {
 
     /// Returns the connections of a channel's members.
     pub(crate) fn of_channel(&self, channel: ChannelId) -> &[ConnectionId] {
-        self.by_channel.get(&channel).map_or(&[], Vec::as_slice)
+        let connections = self.by_channel.get(&channel).map_or(&[][..], Subscribers::all);
+        work::count(connections.len());
+        connections
+    }
+
+    /// Returns those connections of a channel's members that do not request members on demand.
+    pub(crate) fn with_live_lists(&self, channel: ChannelId) -> &[ConnectionId] {
+        let connections = self.by_channel.get(&channel).map_or(&[][..], Subscribers::with_live_lists);
+        work::count(connections.len());
+        connections
+    }
+
+    pub(crate) fn subscriber_counts(&self, channel: ChannelId) -> SubscriberCounts {
+        self.by_channel.get(&channel).map_or_else(SubscriberCounts::default, |subscribers| SubscriberCounts {
+            all: subscribers.all().len(),
+            with_live_lists: subscribers.with_live_lists().len(),
+        })
     }
 
     /// Subscribes a connection to a channel's events.
     pub(crate) fn subscribe(&mut self, id: ConnectionId, channel: ChannelId) {
-        let subscribed = self.by_channel.entry(channel).or_default();
-        if !subscribed.contains(&id) {
-            subscribed.push(id);
+        let lists = self.get(id).member_lists();
+        self.by_channel.entry(channel).or_default().insert(id, lists);
+    }
+
+    fn unsubscribe(&mut self, id: ConnectionId, channel: ChannelId) {
+        if let Some(subscribers) = self.by_channel.get_mut(&channel) {
+            subscribers.remove(id);
+            if subscribers.all().is_empty() {
+                self.by_channel.remove(&channel);
+            }
         }
     }
 
     /// Subscribes all connections of a user to a channel's events.
     pub(crate) fn subscribe_user(&mut self, user: UserId, channel: ChannelId) {
-        if let Some(connections) = self.by_user.get(&user) {
-            self.by_channel.entry(channel).or_default().extend(connections);
+        for id in self.of_user(user).to_vec() {
+            self.subscribe(id, channel);
         }
     }
 
     /// Unsubscribes all connections of a user from a channel's events.
     pub(crate) fn unsubscribe_user(&mut self, user: UserId, channel: ChannelId) {
-        if let Some(leaving) = self.by_user.get(&user) {
-            retain(&mut self.by_channel, &channel, |id| !leaving.contains(id));
+        for id in self.of_user(user).to_vec() {
+            self.unsubscribe(id, channel);
         }
     }
 
-    /// Records that the connections in `watchers` must be sent a QUIT message for `user`.
-    pub(crate) fn add_quit_watchers(
-        &mut self,
-        user: UserId,
-        watchers: impl IntoIterator<Item = ConnectionId>,
-    ) {
-        let all = self.quit_watchers.entry(user).or_default();
-        all.extend(watchers);
-        all.sort_unstable();
-        all.dedup();
+    /// Records that `recipients` must be sent a QUIT message for `user`.
+    pub(crate) fn add_quit_watchers(&mut self, user: UserId, recipients: Recipients) {
+        if !recipients.is_empty() {
+            let watchers = QuitWatchers { recipients, bind_count: self.bind_count };
+            self.quit_watchers.entry(user).or_default().push(watchers);
+        }
     }
 
-    pub(crate) fn take_quit_watchers(&mut self, user: UserId) -> Vec<ConnectionId> {
-        self.quit_watchers.remove(&user).unwrap_or_default()
+    /// Returns the connections that must be sent a QUIT message for `user`. Some of them may have been closed.
+    pub(crate) fn take_quit_watchers(&mut self, user: UserId) -> Recipients {
+        let mut all = Recipients::default();
+        for QuitWatchers { mut recipients, bind_count } in
+            self.quit_watchers.remove(&user).unwrap_or_default()
+        {
+            recipients.retain(|id| self.bound_at[id.0 as usize] <= bind_count);
+            all.immediate.append(&mut recipients.immediate);
+            all.deferred.append(&mut recipients.deferred);
+        }
+        all
     }
 
     /// Returns a new broadcast ID. Each recipient is marked with the ID to prevent duplicate delivery.
     pub(crate) fn next_broadcast_id(&mut self) -> u64 {
         self.broadcasts += 1;
         self.broadcasts
-    }
-}
-
-/// Retains the connections under `key` for which `keep` returns `true`. Removes the key if none remain.
-fn retain<K: Eq + std::hash::Hash>(
-    lists: &mut HashMap<K, Vec<ConnectionId>>,
-    key: &K,
-    keep: impl Fn(&ConnectionId) -> bool,
-) {
-    if let Some(list) = lists.get_mut(key) {
-        list.retain(keep);
-        if list.is_empty() {
-            lists.remove(key);
-        }
     }
 }

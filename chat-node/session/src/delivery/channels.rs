@@ -4,12 +4,12 @@ use std::{borrow::Cow, sync::Arc};
 
 use chat_protocol::{Capability, numeric};
 use chat_state::{
+    channels::LARGE_CHANNEL_THRESHOLD,
     command::{ChannelCommand, Command, CommonCommand, MemberRank, MessageKind, ModeChange, Target},
     entry::Proposal,
     event::{Event, EventKind},
     ids::{ChannelId, ShardId, UserId},
 };
-use smallvec::SmallVec;
 
 use crate::{
     clients::Clients,
@@ -17,8 +17,18 @@ use crate::{
         channel::send_topic_and_names, channel_info::send_channel_info,
         channel_service::ranks::grant_entitled_rank,
     },
-    connection::pending_commands::{PendingKind, ReplyTarget, Requester},
-    delivery::{Applied, Delivery, invitations::deliver_invitation},
+    connection::{
+        pending_commands::{PendingKind, ReplyTarget, Requester},
+        table::Recipients,
+    },
+    delivery::{
+        Applied, Delivery,
+        invitations::deliver_invitation,
+        member_lists::{
+            announce_newly_ranked, announce_newly_unranked, announce_on_demand, enables_auditorium,
+        },
+        presence::MemberKind,
+    },
     lines::{Body, statusmsg_prefix},
     room::{
         RoomView,
@@ -29,6 +39,21 @@ use crate::{
 };
 
 impl Delivery {
+    /// If `command` removes a user who has quit, records the user's ranks before the command is applied. They decide
+    /// whether an auditorium shows the QUIT.
+    pub(crate) fn capture_ranks_before_removal(
+        &mut self,
+        room: &RoomView,
+        shard: ShardId,
+        command: &Command,
+    ) {
+        let Command::Channel(command) = command else { return };
+        let Some(user) = command.removed_user().filter(|_| !shard.is_directory()) else { return };
+        let channels = room.replicas.shard(shard).channels_of(user);
+        self.ranked_before_removal =
+            channels.filter(|channel| MemberKind::of(room, *channel, user) == MemberKind::Ranked).collect();
+    }
+
     pub(crate) fn handle_channel_event(
         &mut self,
         room: &RoomView,
@@ -45,9 +70,16 @@ impl Delivery {
                 let prefix = current_prefix(room, event, prefix);
                 let seen = room.replicas.directory_cursor(event, room.replicas.directory().position());
                 let body = Body::Join { prefix: &prefix, name, real_name, seen };
-                let recipients = self.presence_recipients_in_channel(room, clients, *channel, actor);
+                let joiner = (actor, MemberKind::of(room, *channel, actor));
+                let recipients = self.presence_recipients_in_channel(room, clients, *channel, joiner);
                 clients.send_to_all(room, shard, event, &recipients, reply_target, &body);
                 send_away_notify(room, clients, shard, event, recipients, actor);
+                if let Some(found) = room.replicas.channel_by_id(*channel)
+                    && found.members.len() == LARGE_CHANNEL_THRESHOLD + 1
+                    && !found.is_auditorium()
+                {
+                    announce_on_demand(room, clients, found, Some(actor));
+                }
                 let known = ChannelRef { id: *channel, name: Arc::clone(name) };
                 for id in joiner_connections {
                     send_topic_and_names(
@@ -63,7 +95,9 @@ impl Delivery {
                 let prefix = current_prefix(room, event, prefix);
                 let body = Body::Part { prefix: &prefix, name, reason: reason.as_deref() };
                 let Some(actor) = event.actor else { return };
-                let recipients = self.presence_recipients_in_channel(room, clients, *channel, actor);
+                let is_hidden = room.replicas.shard(shard).hides_departure(*channel, event.position);
+                let kind = if is_hidden { MemberKind::Ordinary } else { MemberKind::Ranked };
+                let recipients = self.presence_recipients_in_channel(room, clients, *channel, (actor, kind));
                 clients.send_to_all(room, shard, event, &recipients, reply_target, &body);
                 clients.connections.unsubscribe_user(actor, *channel);
             }
@@ -71,7 +105,16 @@ impl Delivery {
                 let (prefix, nick) =
                     (current_prefix(room, event, prefix), room.replicas.nick_or(*target, target_nick));
                 let body = Body::Kick { prefix: &prefix, name, nick: &nick, reason };
-                clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
+                let connections = &clients.connections;
+                let recipients = if room.replicas.shard(shard).hides_departure(*channel, event.position) {
+                    let involved = event.actor.into_iter().chain([*target]);
+                    Recipients::from(
+                        involved.flat_map(|user| connections.of_user(user)).copied().collect::<Vec<_>>(),
+                    )
+                } else {
+                    Recipients::from(connections.of_channel(*channel))
+                };
+                clients.send_to_all(room, shard, event, &recipients, reply_target, &body);
                 clients.connections.unsubscribe_user(*target, *channel);
             }
             EventKind::TopicChanged { channel, name, prefix, topic } => {
@@ -89,7 +132,20 @@ impl Delivery {
                 let (prefix, changes) =
                     (current_prefix(room, event, prefix), with_current_nicks(&room.replicas, changes));
                 let body = Body::Mode { prefix: &prefix, name, changes: &changes };
-                clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
+                let auditorium = room.replicas.channel_by_id(*channel).filter(|found| found.is_auditorium());
+                let Some(auditorium) = auditorium else {
+                    return clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
+                };
+                if enables_auditorium(&changes) {
+                    clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
+                    if !auditorium.is_large() {
+                        announce_on_demand(room, clients, auditorium, None);
+                    }
+                } else {
+                    announce_newly_ranked(room, clients, auditorium, &changes);
+                    clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
+                    announce_newly_unranked(room, clients, auditorium, &changes);
+                }
             }
             EventKind::Invited { .. } => deliver_invitation(room, clients, shard, event, reply_target),
             EventKind::Forgotten { user, channels } => {
@@ -107,8 +163,19 @@ impl Delivery {
             return self.deliver_direct_message(room, clients, applied);
         };
         let sender = clients.connections.of_session(*session);
-        let mut receivers: SmallVec<[ConnectionId; 8]> =
-            SmallVec::from_slice(clients.connections.of_channel(channel));
+        let mut receivers = Recipients::default();
+        match event.actor {
+            Some(user) if message.is_typing_notification() => {
+                self.add_presence_recipients(
+                    room,
+                    clients,
+                    channel,
+                    MemberKind::of(room, channel, user),
+                    &mut receivers,
+                );
+            }
+            _ => receivers.immediate.extend(clients.connections.of_channel(channel)),
+        }
         if let Some(rank) = min_rank {
             receivers.retain(|id| has_rank(room, clients, *id, channel, rank));
         }
@@ -174,10 +241,12 @@ impl Delivery {
         user: UserId,
         channels: &[ChannelId],
     ) {
-        let mut watchers = Vec::new();
+        let mut watchers = Recipients::default();
         for channel in channels {
             clients.connections.unsubscribe_user(user, *channel);
-            watchers.extend(self.presence_recipients_in_channel(room, clients, *channel, user));
+            let had_rank = self.ranked_before_removal.contains(channel);
+            let kind = if had_rank { MemberKind::Ranked } else { MemberKind::Ordinary };
+            self.add_presence_recipients(room, clients, *channel, kind, &mut watchers);
         }
         clients.connections.add_quit_watchers(user, watchers);
     }
@@ -201,7 +270,7 @@ fn has_rank(
 ) -> bool {
     let Some(identity) = clients.connections.get(id).attached_identity() else { return false };
     let channel = room.replicas.shard(channel.shard).channel(channel);
-    let member = channel.and_then(|channel| channel.members.get(&identity.user));
+    let member = channel.and_then(|channel| channel.member(identity.user));
     member.is_some_and(|member| member.is_at_least(Some(rank)))
 }
 
@@ -211,7 +280,7 @@ fn send_away_notify(
     clients: &mut Clients,
     shard: ShardId,
     event: &Event,
-    mut receivers: Vec<ConnectionId>,
+    mut receivers: Recipients,
     user: UserId,
 ) {
     let Some(user) = room.replicas.directory().user(user) else { return };

@@ -16,7 +16,6 @@ use crate::{
     delivery::{Applied, Delivery, channels::current_prefix, invitations::copied_invitation},
     lines::{Body, verb},
     room::{RoomView, replicas::Replicas},
-    types::ConnectionId,
 };
 
 /// A direct message, with the names that apply at the time of its delivery.
@@ -83,7 +82,7 @@ impl Delivery {
         let sender_prefix = current_prefix(room, event, &message.prefix);
         let mut recipient_name = room.replicas.nick_or(*recipient, &message.to_nick);
         if recipient_name != message.to_nick {
-            let nicks = NickHistory::since(room.replicas.directory(), event.directory_position);
+            let nicks = NickHistory::since(room.replicas.directory(), event.directory_position, [*recipient]);
             if is_addressed_by_account_name(&room.replicas, event, &nicks) {
                 recipient_name.clone_from(&message.to_nick);
             }
@@ -99,8 +98,7 @@ impl Delivery {
         let skip = sender.filter(|_| event.actor != Some(*recipient));
         for reader in readers {
             let Some(prefix) = room.replicas.directory().prefix(reader) else { continue };
-            let connections: SmallVec<[ConnectionId; 8]> =
-                SmallVec::from_slice(clients.connections.of_user(reader));
+            let connections = clients.connections.of_user(reader).into();
             let body = direct.body_for(&room.replicas, reader, prefix);
             clients.counters.deliveries += clients.broadcast(room, shard, event, &connections, skip, &body);
         }

@@ -47,7 +47,7 @@ pub(super) fn deliver_invitation(
             room,
             shard,
             event,
-            &recipients,
+            &recipients.into(),
             skip,
             &Body::Invite { prefix: &prefix, nick: &nick, name },
         );

@@ -2,25 +2,30 @@
 //! clients whose commands caused them.
 
 mod accounts;
-mod audience;
 mod burst_log;
 pub(crate) mod channels;
 pub(crate) mod completion;
 pub(crate) mod direct_messages;
 pub(crate) mod erasures;
 pub(crate) mod invitations;
+mod member_lists;
 pub(crate) mod preferences;
+mod presence;
 pub(crate) mod refusals;
 pub(crate) mod sessions;
 mod users;
 
 use std::sync::Arc;
 
-use chat_state::{entry::Proposal, event::Event, ids::ShardId};
+use chat_state::{
+    entry::Proposal,
+    event::Event,
+    ids::{ChannelId, ShardId},
+};
 
 use crate::{
     connection::pending_commands::Requester,
-    delivery::{audience::MAX_BURST_LINES, burst_log::BurstLog},
+    delivery::{burst_log::BurstLog, presence::MAX_BURST_LINES},
     rate_limits::token_bucket::TokenBucket,
 };
 
@@ -28,12 +33,18 @@ use crate::{
 pub(crate) struct Delivery {
     /// Limits the presence updates (such as JOIN) that are sent in large channels. A token is one line.
     presence_lines: TokenBucket,
+    /// The channels in which the user who was last removed from a shard had a rank.
+    ranked_before_removal: Vec<ChannelId>,
     burst_log: BurstLog,
 }
 
 impl Default for Delivery {
     fn default() -> Self {
-        Self { presence_lines: TokenBucket::new(MAX_BURST_LINES, 0), burst_log: BurstLog::default() }
+        Self {
+            presence_lines: TokenBucket::new(MAX_BURST_LINES, 0),
+            ranked_before_removal: Vec::new(),
+            burst_log: BurstLog::default(),
+        }
     }
 }
 

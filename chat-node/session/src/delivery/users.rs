@@ -11,12 +11,14 @@ use chat_state::{
 use crate::{
     clients::Clients,
     commands::mode::send_user_modes,
-    connection::pending_commands::{ReplyTarget, Requester},
+    connection::{
+        pending_commands::{ReplyTarget, Requester},
+        table::Recipients,
+    },
     delivery::{Applied, Delivery},
     lines::Body,
     monitors::Monitors,
     room::RoomView,
-    types::ConnectionId,
 };
 
 impl Delivery {
@@ -99,11 +101,13 @@ impl Delivery {
         clients: &Clients,
         monitors: &Monitors,
         user: UserId,
-    ) -> Vec<ConnectionId> {
+    ) -> Recipients {
         let mut found = self.presence_recipients(room, clients, user);
         let nick = room.replicas.nick_or(user, "");
         let watchers = monitors.watchers(&nick).iter();
-        found.extend(watchers.filter(|id| clients.connections.get(**id).has(Capability::ExtendedMonitor)));
+        found
+            .immediate
+            .extend(watchers.filter(|id| clients.connections.get(**id).has(Capability::ExtendedMonitor)));
         found
     }
 }

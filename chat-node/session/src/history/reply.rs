@@ -5,7 +5,7 @@ use std::ops::Range;
 use chat_protocol::{Capability, LineWriter, UnixMillis, wire_sizes::MAX_BODY_BYTES};
 use chat_state::{
     channels::history::{Query, Record},
-    command::{MessageKind, Target},
+    command::{MessageKind, Target, is_typing_tag},
     event::EventKind,
     ids::UserId,
 };
@@ -260,6 +260,5 @@ pub(super) fn send_history_batch<Who>(
 /// Removes typing notification tags, which some clients attach to a message to signal that typing has
 /// stopped.
 fn strip_typing_tags(tags: &str) -> String {
-    let is_typing = |tag: &&str| matches!(tag.split('=').next(), Some("+typing" | "+draft/typing"));
-    tags.split(';').filter(|tag| !is_typing(tag)).collect::<Vec<_>>().join(";")
+    tags.split(';').filter(|tag| !is_typing_tag(tag)).collect::<Vec<_>>().join(";")
 }

@@ -15,6 +15,7 @@ use chat_protocol::{
     multiline::is_multiline,
 };
 use chat_state::{
+    channels::Member,
     command::{ChannelFlag, ListKind, MemberRank, Message, MessageKind, ModeChange},
     event::{Event, EventKind},
     ids::{Lineage, Position, ShardId},
@@ -410,6 +411,7 @@ pub(crate) fn flag_letter(flag: ChannelFlag) -> char {
         ChannelFlag::AccountsOnly => 'R',
         ChannelFlag::RestrictedBroadcasts => 'H',
         ChannelFlag::OnlyAccountsSpeak => 'M',
+        ChannelFlag::Auditorium => 'u',
     }
 }
 
@@ -432,6 +434,13 @@ pub(crate) fn to_protocol_rank(rank: MemberRank) -> Rank {
     }
 }
 
+/// Returns a member's prefix symbols, such as `@+`. Only the highest is returned unless `multi_prefix` is
+/// set.
+pub(crate) fn rank_symbols(member: &Member, multi_prefix: bool) -> impl Iterator<Item = char> {
+    let symbols = member.prefixes().map(|rank| to_protocol_rank(rank).prefix());
+    symbols.take(if multi_prefix { usize::MAX } else { 1 })
+}
+
 /// Message tag with a client-assigned ID, which is used to deduplicate resent messages.
 pub(crate) const ID_TAG: &str = Capability::MessageId.name();
 
@@ -446,5 +455,6 @@ pub(crate) fn channel_flag(flag: Flag) -> ChannelFlag {
         Flag::AccountsOnly => ChannelFlag::AccountsOnly,
         Flag::RestrictedBroadcasts => ChannelFlag::RestrictedBroadcasts,
         Flag::OnlyAccountsSpeak => ChannelFlag::OnlyAccountsSpeak,
+        Flag::Auditorium => ChannelFlag::Auditorium,
     }
 }

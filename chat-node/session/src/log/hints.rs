@@ -41,7 +41,7 @@ fn add_recipient_nodes(replicas: &Replicas, request: &Request, hint: &mut Hint) 
     match &request.command {
         Command::Channel(ChannelCommand::Message { target: Target::Channel { channel, .. }, .. }) => {
             let members = &replicas.shard(channel.shard).channel(*channel)?.members;
-            add_user_nodes(replicas, members.keys().copied(), hint)
+            add_user_nodes(replicas, members.len(), members.users(), hint)
         }
         Command::Channel(ChannelCommand::Message { target: Target::User { user }, .. }) => {
             add_account_nodes(replicas, sender, hint)?;
@@ -58,21 +58,23 @@ fn add_recipient_nodes(replicas: &Replicas, request: &Request, hint: &mut Hint) 
 /// The other users are included because they receive the account's direct messages and read markers.
 fn add_account_nodes(replicas: &Replicas, user: UserId, hint: &mut Hint) -> Option<()> {
     if let Some(account) = replicas.directory().account_of(user) {
-        add_user_nodes(replicas, replicas.directory().users_of_account(&account.name).into_iter(), hint)?;
+        let users = replicas.directory().users_of_account(&account.name);
+        add_user_nodes(replicas, users.len(), users, hint)?;
     }
-    add_user_nodes(replicas, [user].into_iter(), hint)
+    add_user_nodes(replicas, 1, [user], hint)
 }
 
 fn add_user_nodes(
     replicas: &Replicas,
-    users: impl ExactSizeIterator<Item = UserId>,
+    user_count: usize,
+    users: impl IntoIterator<Item = UserId>,
     hint: &mut Hint,
 ) -> Option<()> {
-    if users.len() > MAX_HINTED_RECIPIENTS {
+    if user_count > MAX_HINTED_RECIPIENTS {
         return None;
     }
     let directory = replicas.directory();
-    for user in users.filter_map(|user| directory.user(user)) {
+    for user in users.into_iter().filter_map(|user| directory.user(user)) {
         for session in &user.sessions {
             if let Some(node) = directory.session(*session).and_then(|session| session.incarnation) {
                 hint.add(node);

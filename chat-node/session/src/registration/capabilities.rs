@@ -89,7 +89,13 @@ fn handle_cap_request<Who>(cx: &mut CommandContext<'_, Who>, list: &str) {
         offered,
         connection.capabilities.version(),
     );
+    // The connection's subscriptions to its channels depend on this capability.
+    let changes_member_lists = |requested: Capabilities| {
+        connection.identity().is_some()
+            && requested.contains(Capability::Members) != connection.has(Capability::Members)
+    };
     let answer = match granted {
+        Ok(requested) if changes_member_lists(requested) => "NAK",
         Ok(_) if no_token && list.split(' ').any(|name| name == Capability::Resume.name()) => "NAK",
         Ok(requested) => {
             // Capabilities whose prerequisites were not requested have no effect.

@@ -27,8 +27,9 @@ pub(super) fn send_welcome<Who>(cx: &mut CommandContext<'_, Who>) {
     let text = format!("Your host is {server}, running version {version}");
     cx.send_numeric_with_text(numeric::RPL_YOURHOST, &[], &text);
     cx.send_numeric_with_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
-    let (user_modes, modes, with_parameter) = if cx.room.replicas.supports(Feature::RestrictedBroadcastsMode)
-    {
+    let (user_modes, modes, with_parameter) = if cx.room.replicas.supports(Feature::Auditoriums) {
+        ("BioR", "abCefHhIiklMmnoqRstuv", "abefhIkloqv")
+    } else if cx.room.replicas.supports(Feature::RestrictedBroadcastsMode) {
         ("BioR", "abCefHhIiklMmnoqRstv", "abefhIkloqv")
     } else if cx.room.replicas.supports(Feature::OnlyAccountsSpeakMode) {
         ("BioR", "abCefhIiklMmnoqRstv", "abefhIkloqv")

@@ -8,12 +8,15 @@ use chat_state::{
     command::{Command, CommonCommand},
     ids::{ChannelId, Position, PositionStatus, ShardId, UserId},
     planted_bug,
-    replay::{Gap, gaps},
+    replay::{Gap, MemberLists, gaps},
 };
 
 use crate::{
     clients::Clients,
-    commands::{channel::send_topic_and_names, mode::send_channel_modes},
+    commands::{
+        channel::send_topic_and_names, members::is_on_demand, mode::send_channel_modes,
+        names::send_implicit_names,
+    },
     connection::registration::ResumeCursor,
     lines::msgid,
     log::ProposalQueue,
@@ -134,6 +137,24 @@ pub(super) fn resync_channel(
     send_topic_and_names(&mut clients.for_connection(room, id), channel);
 }
 
+/// Sends the member list or the member count of each channel whose presence updates are never replayed to this client.
+/// Skips the channels in `to_resync`, whose whole state is sent.
+pub(super) fn refresh_member_lists(
+    room: &RoomView,
+    clients: &mut Clients,
+    id: ConnectionId,
+    user: UserId,
+    to_resync: &[ChannelRef],
+) {
+    for channel in room.replicas.channels_of(user).filter_map(|channel| room.replicas.channel_by_id(channel))
+    {
+        let lacks_presence = channel.is_auditorium() || is_on_demand(clients.connections.get(id), channel);
+        if lacks_presence && to_resync.iter().all(|other| other.id != channel.id) {
+            send_implicit_names(&mut clients.for_connection(room, id), channel);
+        }
+    }
+}
+
 /// Returns the shards for which the client reported a position that is not in the current log.
 pub(super) fn diverged_shards(replicas: &Replicas, seen: &[ResumeCursor]) -> BTreeSet<ShardId> {
     let lost = seen.iter().filter(|seen| {
@@ -240,6 +261,7 @@ pub(super) fn add_diverged_gaps(
 pub(super) fn add_unconfirmed_channels(
     replicas: &Replicas,
     user: UserId,
+    lists: MemberLists,
     diverged_shards: &BTreeSet<ShardId>,
     to_resync: &mut Vec<ChannelRef>,
 ) {
@@ -247,7 +269,7 @@ pub(super) fn add_unconfirmed_channels(
         add_all_channels(replicas, user, to_resync);
         return;
     }
-    let all = gaps(user, replicas.directory(), replicas.channels(), &BTreeMap::new());
+    let all = gaps(user, replicas.directory(), replicas.channels(), &BTreeMap::new(), lists);
     if may_have_missed_own_rename(&all) {
         add_all_channels(replicas, user, to_resync);
         return;

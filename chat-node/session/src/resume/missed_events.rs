@@ -184,6 +184,17 @@ pub(super) fn earliest_nick_position(ReplayedEvent { event, directory_at, .. }: 
     }
 }
 
+/// Returns the users whose nicks may be looked up to replay `event`, apart from the reader.
+pub(super) fn named_users(event: &Event) -> impl Iterator<Item = UserId> + use<> {
+    let target = match event.kind {
+        EventKind::Kicked { target, .. }
+        | EventKind::Invited { target, .. }
+        | EventKind::Message { target: Target::User { user: target }, .. } => Some(target),
+        _ => None,
+    };
+    event.actor.into_iter().chain(target)
+}
+
 /// Returns the user whom `reader` sees as the target of a kick, invitation or direct message. Returns
 /// `None` for other events.
 fn shown_recipient(replicas: &Replicas, kind: &EventKind, reader: UserId) -> Option<UserId> {

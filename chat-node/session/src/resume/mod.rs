@@ -32,10 +32,11 @@ use crate::{
     resume::{
         gaps::{
             add_all_channels, add_diverged_gaps, add_unconfirmed_channels, diverged_shards,
-            may_have_missed_own_rename, resume_positions, resync_channel, send_gaps,
+            may_have_missed_own_rename, refresh_member_lists, resume_positions, resync_channel, send_gaps,
         },
         missed_events::{
-            earliest_nick_position, is_redundant_invitation, replay_event, send_replay_batch_marker,
+            earliest_nick_position, is_redundant_invitation, named_users, replay_event,
+            send_replay_batch_marker,
         },
     },
     room::RoomView,
@@ -200,7 +201,8 @@ fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, iden
     let (mut seen, lost) = resume_positions(&room.replicas, &seen);
     clients.counters.resumed_after_loss += u64::from(!lost.is_empty());
     planted_bug!(ResumeOffByOne => seen.values_mut().for_each(|position| position.0 += 1));
-    let mut missed = replay(identity.user, room.replicas.directory(), room.replicas.channels(), &seen);
+    let lists = clients.connections.get(id).member_lists();
+    let mut missed = replay(identity.user, room.replicas.directory(), room.replicas.channels(), &seen, lists);
     missed
         .events
         .retain(|missed| seen.contains_key(&missed.shard) || may_postdate_session(room, identity, missed));
@@ -211,7 +213,7 @@ fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, iden
     add_diverged_gaps(&room.replicas, identity.user, &seen, &lost, &mut missed.gaps);
     let mut to_resync = send_gaps(room, clients, id, identity.user, &missed.gaps);
     if is_previous_resume_unconfirmed {
-        add_unconfirmed_channels(&room.replicas, identity.user, &diverged_shards, &mut to_resync);
+        add_unconfirmed_channels(&room.replicas, identity.user, lists, &diverged_shards, &mut to_resync);
     }
     if may_have_missed_own_rename(&missed.gaps) {
         add_all_channels(&room.replicas, identity.user, &mut to_resync);
@@ -221,6 +223,7 @@ fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, iden
     let nick_history = NickHistory::since(
         room.replicas.directory(),
         starts_at.unwrap_or_else(|| room.replicas.directory().position()),
+        missed.events.iter().flat_map(|missed| named_users(&missed.event)).chain([identity.user]),
     );
     for replayed in &missed.events {
         // The output buffer overflowed and closed the connection. The client resumes after the last line
@@ -233,8 +236,9 @@ fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, iden
     send_replay_batch_marker(room, clients, id, false);
     announce_missed_erasures(room, clients, id, identity.user, &seen);
     for user in missed.pending_quits {
-        clients.connections.add_quit_watchers(user, [id]);
+        clients.connections.add_quit_watchers(user, [id].into());
     }
+    refresh_member_lists(room, clients, id, identity.user, &to_resync);
     for channel in to_resync {
         resync_channel(room, clients, id, identity, &channel);
     }

@@ -11,6 +11,7 @@ mod direct_history;
 mod event_tags;
 mod features;
 pub(crate) mod managed_entries;
+pub(crate) mod names_cache;
 pub(crate) mod replicas;
 mod rights;
 mod user_activity;
@@ -19,7 +20,7 @@ use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation}
 
 use crate::{
     room::{
-        backpressure::Backlog, managed_entries::ManagedEntries, replicas::Replicas,
+        backpressure::Backlog, managed_entries::ManagedEntries, names_cache::NamesCache, replicas::Replicas,
         user_activity::UserActivity,
     },
     types::{Now, SessionConfig},
@@ -30,6 +31,7 @@ pub(crate) struct RoomView {
     pub(crate) config: SessionConfig,
     pub(crate) replicas: Replicas,
     pub(crate) user_activity: UserActivity,
+    pub(crate) names_cache: NamesCache,
     /// The time of the input that the worker is processing.
     pub(crate) now: Now,
     /// The ID of this run of the node's process. `None` until the node's registration has been committed to
@@ -48,6 +50,7 @@ impl RoomView {
         Self {
             config,
             user_activity: UserActivity::new(&directory),
+            names_cache: NamesCache::default(),
             replicas: Replicas::new(directory, channels),
             now: Now::default(),
             incarnation: None,

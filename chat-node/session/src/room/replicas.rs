@@ -145,6 +145,10 @@ impl Replicas {
         self.find_channel(name).map(ChannelRef::new)
     }
 
+    pub(crate) fn channel_by_id(&self, channel: ChannelId) -> Option<&Channel> {
+        self.shard(channel.shard).channel(channel)
+    }
+
     pub(crate) fn find_channel(&self, name: &str) -> Option<&Channel> {
         let name = casemap::fold(name);
         self.shard(channel_shard(&name, self.shard_count())).channel_by_name(&name)

@@ -7,15 +7,17 @@ use crate::{
     clients::context::{CommandContext, Unidentified},
     close::CloseReason,
     commands::{
-        channel::{handle_join, handle_names, handle_part, handle_topic},
+        channel::{handle_join, handle_part, handle_topic},
         channel_info::handle_channelinfo,
         channel_service::handle_chanserv,
         invite::handle_invite,
         kick::handle_kick,
         list::handle_list,
+        members::handle_members,
         message::handle_message,
         mode::handle_mode,
         multiline::handle_batch,
+        names::handle_names,
         nick_service::{handle_nickserv, register_own_nick},
         preferences::{handle_accept, handle_mute, handle_notify, handle_silence},
         read_marker::handle_markread,
@@ -133,6 +135,10 @@ static COMMANDS: &[CommandInfo] = &[
     command("LUSERS", "").handler(|cx, _, _| send_lusers(cx)),
     command("MARKREAD", "<channel or nick> [timestamp=<time>]")
         .handler(|cx, line, _| handle_markread(cx, line)),
+    command("MEMBERS", "<channel> [<start of a nick>]")
+        .required_params(1)
+        .sent_per_channel()
+        .handler(|cx, line, _| handle_members(cx, line)),
     command("MODE", "<channel or own nick> [<modes> [<parameters>]]")
         .required_params(1)
         .sent_per_channel()

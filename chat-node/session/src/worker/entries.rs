@@ -58,6 +58,7 @@ impl Worker {
             self.deliver_entry(shard, &entry);
             on_applied(self, shard, &entry);
         }
+        self.clients.schedule_waiting_joins();
         self.run_ready_connections();
     }
 
@@ -94,6 +95,7 @@ impl Worker {
         self.room.replicas.begin_entry(shard, entry);
         for proposal in &entry.proposals {
             self.resumes.capture_pre_attach_state(&proposal.command, self.room.replicas.directory());
+            self.delivery.capture_ranks_before_removal(&self.room, shard, &proposal.command);
             let outcome = self.room.replicas.apply(shard, proposal);
             self.handle_outcome(shard, proposal, outcome);
         }

@@ -31,10 +31,12 @@ use crate::{
 };
 
 impl Worker {
-    /// `is_from_this_node` is `true` if this node submitted the proposal.
+    /// Passes an applied event to the components that it concerns. `is_from_this_node` is `true` if this node submitted
+    /// the proposal.
     pub(super) fn handle_event(&mut self, applied: Applied<'_>, is_from_this_node: bool) {
         let Applied { shard, proposal, event, requester } = applied;
         self.room.user_activity.record_event(event, self.room.replicas.directory());
+        self.room.names_cache.record_event(event, &self.room.replicas);
         match &event.kind {
             EventKind::NodeRegistered { incarnation, .. } => {
                 if let Command::Directory(DirectoryCommand::RegisterNode { member, nonce, .. }) =
@@ -109,7 +111,7 @@ impl Worker {
                     &self.room,
                     shard,
                     event,
-                    &all_connections,
+                    &all_connections.into(),
                     None,
                     &Body::Announcement { prefix, text },
                 );

@@ -63,7 +63,7 @@ impl Worker {
 
     /// Returns the connections that got new output since the last call, without duplicates.
     pub fn take_dirty(&mut self) -> Vec<ConnectionId> {
-        self.clients.take_dirty()
+        self.clients.take_dirty(&self.room)
     }
 
     /// Returns the bytes that are ready to be written to the connection's socket, already framed.

@@ -6,6 +6,7 @@ mod broadcasts;
 mod harness;
 mod history_pages;
 mod hooks;
+mod large_channels;
 mod low_memory;
 mod managed_accounts;
 mod outages;

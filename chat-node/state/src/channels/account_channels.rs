@@ -18,6 +18,7 @@ use crate::{
     shared_map::SharedMap,
     shared_text::SharedText,
     small_map::SmallMap,
+    work,
 };
 
 /// The channels that each account has joined, keyed by account and then by case-folded channel name.
@@ -81,7 +82,13 @@ impl ChannelShard {
     /// Returns the accounts that have `channel` in their channel list, whether or not they are connected.
     pub fn accounts_of_channel(&self, channel: ChannelId) -> impl Iterator<Item = AccountNumber> {
         let entries = self.indexes.accounts_by_channel.keys_from(move |(other, _)| *other < channel);
-        entries.take_while(move |(other, _)| *other == channel).map(|(_, account)| *account)
+        let entries = entries.take_while(move |(other, _)| *other == channel);
+        entries.inspect(|_| work::count(1)).map(|(_, account)| *account)
+    }
+
+    /// Returns whether `account` is one of the [accounts of `channel`](Self::accounts_of_channel).
+    pub fn is_account_of_channel(&self, channel: ChannelId, account: AccountNumber) -> bool {
+        self.indexes.accounts_by_channel.contains_key(&(channel, account))
     }
 
     fn account_channel(&self, account: AccountNumber, channel: ChannelId) -> Option<&AccountChannel> {
@@ -192,8 +199,8 @@ impl ChannelShard {
     }
 
     pub(super) fn exempt_current_members(&mut self, channel: ChannelId, exemptions: JoinExemptions) {
-        let members = self.channel(channel).into_iter().flat_map(|found| found.members.keys());
-        for account in members.filter_map(|user| self.known_account_of(*user)).collect::<Vec<_>>() {
+        let members = self.channel(channel).into_iter().flat_map(|found| found.members.users());
+        for account in members.filter_map(|user| self.known_account_of(user)).collect::<Vec<_>>() {
             self.add_account_channel(account, channel, exemptions);
         }
     }

@@ -391,15 +391,20 @@ impl ChannelShard {
                     self.record_evicted_in_channel(*channel, at);
                 }
             }
-            EventKind::Joined { channel, .. }
-            | EventKind::TopicChanged { channel, .. }
+            EventKind::Joined { channel, .. } => self.record_evicted_presence(*channel, at),
+            EventKind::Message { target: Target::Channel { channel, .. }, message, .. }
+                if message.is_typing_notification() =>
+            {
+                self.record_evicted_presence(*channel, at);
+            }
+            EventKind::TopicChanged { channel, .. }
             | EventKind::ModeChanged { channel, .. }
             | EventKind::Message { target: Target::Channel { channel, .. }, .. } => {
                 self.record_evicted_in_channel(*channel, at);
             }
             EventKind::Parted { channel, .. } => {
                 self.state.departed_members.remove(&at);
-                self.record_evicted_in_channel(*channel, at);
+                self.record_evicted_presence(*channel, at);
                 self.record_evicted_for_user(event.actor, at);
             }
             EventKind::Kicked { channel, target, .. } | EventKind::Invited { channel, target, .. } => {
@@ -413,7 +418,7 @@ impl ChannelShard {
             }
             EventKind::Forgotten { channels, .. } => {
                 for channel in channels {
-                    self.record_evicted_in_channel(*channel, at);
+                    self.record_evicted_presence(*channel, at);
                 }
             }
             _ => {}
@@ -426,6 +431,14 @@ impl ChannelShard {
         }
     }
 
+    fn record_evicted_presence(&mut self, channel: ChannelId, at: Position) {
+        if !self.level().supports(Feature::SeparatePresenceGaps) {
+            self.record_evicted_in_channel(channel, at);
+        } else if self.state.channels.contains_key(&channel) {
+            self.last_evicted_presence.insert(channel, at);
+        }
+    }
+
     fn record_evicted_for_user(&mut self, user: Option<UserId>, at: Position) {
         if let Some(user) = user.filter(|user| self.state.participants.contains_key(user)) {
             self.state.last_evicted_for_user.insert(user, at);
@@ -433,9 +446,16 @@ impl ChannelShard {
     }
 
     /// Returns the position of the channel's newest event that can no longer be replayed to a resuming
-    /// client, because it was evicted from the replay buffer.
+    /// client, because it was evicted from the replay buffer. Does not cover the events of
+    /// [`Self::last_evicted_presence`].
     pub fn last_evicted_in_channel(&self, channel: ChannelId) -> Option<Position> {
         self.state.last_evicted_in_channel.get(&channel).copied()
+    }
+
+    /// Returns the position of the channel's newest join, part, quit or typing notification that was evicted from the
+    /// replay buffer. Returns `None` at feature levels that do not record these events separately.
+    pub(crate) fn last_evicted_presence(&self, channel: ChannelId) -> Option<Position> {
+        self.last_evicted_presence.get(&channel).copied()
     }
 
     /// Returns the position of the newest event for `user` that was evicted from the replay buffer, and so

@@ -1,21 +1,22 @@
 //! The state of a channel, and the permission checks for its users.
 
-use std::{
-    cell::OnceCell,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{cell::OnceCell, collections::BTreeSet, sync::Arc};
 
 use chat_features::{Feature, FeatureLevel};
 use chat_protocol::mask::{QUIET_PREFIX, matches_user};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
+    channels::Members,
     command::{ChannelFlag, ListKind, MemberRank},
     ids::{ChannelId, Position, UserId},
     names::glob,
     outcome::Refusal,
 };
+
+/// Member count above which a channel is *large*. Sending every join and departure to every member takes quadratic
+/// time, so large channels have limits on presence updates.
+pub const LARGE_CHANNEL_THRESHOLD: usize = 1_000;
 
 /// Maximum number of invitations per channel for guests (users without an account). Beyond this limit, the
 /// invitation of the guest who connected first is dropped.
@@ -75,7 +76,7 @@ pub struct Channel {
     pub name: Arc<str>,
     pub created_ms: u64,
     pub topic: Option<Topic>,
-    pub members: BTreeMap<UserId, Member>,
+    pub members: Members,
     pub flags: BTreeSet<ChannelFlag>,
     pub key: Option<String>,
     pub limit: Option<u32>,
@@ -191,6 +192,10 @@ impl Member {
         self.ranks.0 & Ranks::PROVIDER_CONTROLLED != 0
     }
 
+    pub fn has_rank(&self) -> bool {
+        self.highest_prefix().is_some()
+    }
+
     pub fn highest_prefix(&self) -> Option<MemberRank> {
         self.prefixes().next()
     }
@@ -215,7 +220,7 @@ impl Channel {
             name: name.into(),
             created_ms,
             topic: None,
-            members: BTreeMap::new(),
+            members: Members::default(),
             flags: BTreeSet::from([ChannelFlag::NoExternal, ChannelFlag::OpTopic]),
             key: None,
             limit: None,
@@ -232,7 +237,33 @@ impl Channel {
     }
 
     pub fn member(&self, user: UserId) -> Option<&Member> {
-        self.members.get(&user)
+        self.members.get(user)
+    }
+
+    /// Returns whether the channel has more than [`LARGE_CHANNEL_THRESHOLD`] members.
+    pub fn is_large(&self) -> bool {
+        self.members.len() > LARGE_CHANNEL_THRESHOLD
+    }
+
+    pub fn is_auditorium(&self) -> bool {
+        self.has(ChannelFlag::Auditorium)
+    }
+
+    /// Returns whether `viewer` may look up the members who have no rank. In an auditorium, that takes the rank of a
+    /// half-operator.
+    pub fn shows_all_members_to(&self, viewer: UserId) -> bool {
+        !self.is_auditorium() || self.is_at_least(viewer, MemberRank::HalfOperator)
+    }
+
+    /// Returns whether `viewer` may look up that `user`, who must be a member, is in the channel.
+    pub fn shows_member_to(&self, user: UserId, viewer: UserId) -> bool {
+        user == viewer || self.shows_all_members_to(viewer) || self.rank(user).is_some()
+    }
+
+    /// Returns the members that an auditorium lists for `viewer`: those with a rank, and then `viewer`.
+    pub fn ranked_members_and(&self, viewer: UserId) -> impl Iterator<Item = (UserId, &Member)> {
+        let own = self.member(viewer).filter(|member| !member.has_rank());
+        self.members.with_rank().chain(own.map(|member| (viewer, member)))
     }
 
     /// Returns whether `user` is a member with `rank` or a higher rank.
@@ -283,7 +314,7 @@ impl Channel {
         if member.is_none() && self.has(ChannelFlag::NoExternal) {
             return Err(Refusal::CannotSend);
         }
-        let has_rank = member.is_some_and(|member| member.highest_prefix().is_some());
+        let has_rank = member.is_some_and(Member::has_rank);
         if !has_rank
             && (self.has(ChannelFlag::Moderated) || self.is_banned(subject) || self.is_quieted(subject))
         {

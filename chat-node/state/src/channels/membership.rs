@@ -207,7 +207,7 @@ impl ChannelShard {
 
     /// Removes a member from a channel, and removes the channel if it is no longer needed.
     pub(super) fn remove_member(&mut self, channel: ChannelId, user: UserId) {
-        self.channel_mut(channel).members.remove(&user);
+        self.channel_mut(channel).members.remove(user);
         self.state.participant_mut(user).channels.remove(&channel);
         self.user_accounts.exemptions_at_join.remove(&(user, channel));
         self.clear_rank_to_restore(channel, user);
@@ -241,6 +241,7 @@ impl ChannelShard {
             let ended = self.state.channels.remove(&channel).expect("the channel exists");
             self.indexes.channels_by_name.remove(&folded(&ended.name));
             self.state.last_evicted_in_channel.remove(&channel);
+            self.last_evicted_presence.remove(&channel);
             self.absences.remove_channel(channel);
             self.admission_states.remove(&channel);
             let _ = self.flood_limits.set(channel, None);

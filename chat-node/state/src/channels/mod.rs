@@ -3,7 +3,7 @@
 //! A shard holds the channels whose names hash to the shard. It also holds the direct messages to the users
 //! whose IDs map to the shard, which is called their *home shard*.
 //!
-//! - Channels: state and permission checks (`channel.rs`), `membership.rs`, join restrictions
+//! - Channels: state and permission checks (`channel.rs`), `members.rs`, `membership.rs`, join restrictions
 //!   (`admission.rs`), `modes.rs`, `flood_limits.rs`, channels declared in the settings (`declared.rs`),
 //!   `registrations.rs`, members who lost their connection (`absences.rs`), and ranks that depend on the
 //!   identity provider (`provider_ranks.rs`).
@@ -24,6 +24,7 @@ mod flood_limits;
 pub mod history;
 mod hooks;
 mod legacy_snapshot;
+mod members;
 mod membership;
 mod messages;
 mod modes;
@@ -58,10 +59,11 @@ use self::{
     user_accounts::UserAccounts,
 };
 pub use self::{
-    channel::{Channel, ListEntry, Member, Topic},
+    channel::{Channel, LARGE_CHANNEL_THRESHOLD, ListEntry, Member, Topic},
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
     direct_message_copies::CopyCursor,
     hooks::MAX_IDEMPOTENCY_KEYS,
+    members::Members,
     messages::{MAX_TIMESTAMP_LEAD_MS, NO_BROADCAST_TAG},
     registrations::{MAX_REGISTERED_CHANNELS, Registration},
     sender_sessions::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
@@ -125,6 +127,12 @@ pub struct ChannelShard {
     ///
     /// Included in snapshots once the feature level supports `Feature::Webhooks`.
     hooks: Hooks,
+    /// For each channel, the position of its latest join, part, quit or typing notification that was evicted from the
+    /// replay buffer.
+    ///
+    /// Used and included in snapshots once the feature level supports `Feature::SeparatePresenceGaps`. Before that,
+    /// `State::last_evicted_in_channel` also covers these events.
+    last_evicted_presence: BTreeMap<ChannelId, Position>,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -198,6 +206,7 @@ impl ChannelShard {
             account_channels: AccountChannels::new(),
             kept_channels: BTreeSet::new(),
             hooks: Hooks::new(),
+            last_evicted_presence: BTreeMap::new(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             history: History::Legacy(LegacyHistory::default()),
             tail: Tail::default(),
@@ -251,5 +260,11 @@ impl ChannelShard {
     /// `None` once that event has been evicted from the replay buffer.
     pub(crate) fn departed_member(&self, position: Position) -> Option<&Member> {
         self.state.departed_members.get(&position)
+    }
+
+    /// Returns whether the PART or KICK at `position` removed a member without a rank from an auditorium.
+    pub fn hides_departure(&self, channel: ChannelId, position: Position) -> bool {
+        self.channel(channel).is_some_and(Channel::is_auditorium)
+            && !self.departed_member(position).is_some_and(Member::has_rank)
     }
 }

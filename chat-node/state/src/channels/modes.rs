@@ -250,11 +250,12 @@ impl Channel {
     }
 
     fn set_prefix(&mut self, user: UserId, prefix: MemberRank, set: bool) -> Result<(), Refusal> {
-        let member = self.members.get_mut(&user).ok_or(Refusal::UserNotInChannel)?;
+        let mut member = *self.member(user).ok_or(Refusal::UserNotInChannel)?;
         if member.has(prefix) == set {
             return Err(Refusal::NoChange);
         }
         member.set(prefix, set);
+        self.members.insert(user, member);
         Ok(())
     }
 }

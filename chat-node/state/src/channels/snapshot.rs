@@ -4,7 +4,7 @@
 //! `legacy_snapshot.rs`.
 
 use std::{
-    collections::{BTreeSet, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
     sync::Arc,
 };
 
@@ -50,6 +50,7 @@ pub struct Snapshot {
     account_channels: AccountChannels,
     kept_channels: BTreeSet<ChannelId>,
     hooks: Hooks,
+    last_evicted_presence: BTreeMap<ChannelId, Position>,
     replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -153,6 +154,9 @@ impl Snapshot {
         if self.level().supports(Feature::Provenance) {
             encode_extension(&mut bytes, &self.state.common.user_changes);
         }
+        if self.level().supports(Feature::SeparatePresenceGaps) {
+            encode_extension(&mut bytes, &self.last_evicted_presence);
+        }
         bytes
     }
 
@@ -212,6 +216,7 @@ impl ChannelShard {
             account_channels: self.account_channels.clone(),
             kept_channels: self.kept_channels.clone(),
             hooks: self.hooks.clone(),
+            last_evicted_presence: self.last_evicted_presence.clone(),
             replay_buffer: self.replay_buffer.clone(),
             history: match &self.history {
                 History::Summarized(summaries) => History::Summarized(summaries.without_indexes()),
@@ -272,6 +277,8 @@ impl ChannelShard {
             });
         }
         state.common.user_changes = decode_extension(level.supports(Feature::Provenance), &mut added)?;
+        let last_evicted_presence =
+            decode_extension(level.supports(Feature::SeparatePresenceGaps), &mut added)?;
         let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
         let indexes = Indexes::build(&state, &history, &account_channels);
         if indexes.channels_by_name.len() != state.channels.len() {
@@ -290,6 +297,7 @@ impl ChannelShard {
             account_channels,
             kept_channels,
             hooks,
+            last_evicted_presence,
             replay_buffer,
             history,
             tail,

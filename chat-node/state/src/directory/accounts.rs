@@ -357,6 +357,11 @@ impl Directory {
         self.accounts.accounts.values().map(|account| &**account)
     }
 
+    /// Returns the accounts whose names start with `folded_prefix`, in the order of their case-folded names.
+    pub fn accounts_with_prefix(&self, folded_prefix: &str) -> impl Iterator<Item = &Account> {
+        self.accounts.accounts.values_with_prefix(folded_prefix).map(|account| &**account)
+    }
+
     /// Returns the account that `user` is signed in to, or `None` for a guest.
     pub fn account_of(&self, user: UserId) -> Option<&Account> {
         self.accounts.accounts.get(self.accounts.account_name_of(user)?).map(|account| &**account)

@@ -44,6 +44,7 @@ impl Directory {
         else {
             return;
         };
+        self.last_evicted_change = event.position;
         if let Some(user) = self.state.users.get_mut(user) {
             Arc::make_mut(user).last_evicted_change = event.position;
         } else if let Some(closing) = self.state.closing.get_mut(user) {

@@ -72,6 +72,7 @@ use crate::{
     provenance::Restores,
     replay_buffer::ReplayBuffer,
     shared_map::SharedMap,
+    work,
 };
 
 /// The state machine of the directory shard (shard 0), which tracks users, sessions, accounts and nodes.
@@ -108,6 +109,8 @@ pub struct Directory {
     /// Index of all users except mailboxes. There can be one mailbox per account, so listing users must not
     /// scan the mailboxes. Rebuilt when a snapshot is loaded.
     regular_users: BTreeSet<UserId>,
+    /// An upper bound on the [`User::last_evicted_change`] of all users. Rebuilt when a snapshot is loaded.
+    pub(crate) last_evicted_change: Position,
 }
 
 /// The core state of the directory shard: its nodes, users and sessions. All versions of the snapshot format
@@ -258,6 +261,7 @@ impl Directory {
             tokens: BTreeMap::new(),
             detached: DetachedSessions::default(),
             regular_users: BTreeSet::new(),
+            last_evicted_change: Position(0),
         }
     }
 
@@ -315,7 +319,13 @@ impl Directory {
     /// Returns all users, except mailboxes (placeholder users that receive direct messages for offline
     /// accounts).
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
-        self.regular_users.iter().filter_map(|id| Some((*id, self.user(*id)?)))
+        self.regular_users.iter().inspect(|_| work::count(1)).filter_map(|id| Some((*id, self.user(*id)?)))
+    }
+
+    /// Returns the owners of the nicks that start with `folded_prefix`, in the order of their case-folded nicks.
+    /// Includes mailboxes, and users who are being removed from the room.
+    pub fn nick_owners_with_prefix(&self, folded_prefix: &str) -> impl Iterator<Item = UserId> {
+        self.nicks.values_with_prefix(folded_prefix).copied()
     }
 
     pub fn files(&self) -> &FileList {

@@ -188,6 +188,9 @@ impl Directory {
         let detached = DetachedSessions::from_state(&state, &hidden_hosts);
         let regular_users =
             state.users.iter().filter(|(_, user)| !user.is_mailbox()).map(|(id, _)| *id).collect();
+        let users = state.users.values().map(|user| &**user);
+        let users = users.chain(state.closing.values().map(|closing| &closing.user));
+        let last_evicted_change = users.map(|user| user.last_evicted_change).max().unwrap_or_default();
         Ok(Self {
             state,
             tolerance,
@@ -204,6 +207,7 @@ impl Directory {
             tokens,
             detached,
             regular_users,
+            last_evicted_change,
         })
     }
 }

@@ -1,15 +1,21 @@
 //! Replay: finds the events that a client missed while it was disconnected.
 
 mod account;
+mod presence;
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use chat_entry::planted_bug;
 
-use self::account::ReplayAccount;
+pub use self::presence::MemberLists;
+use self::{
+    account::ReplayAccount,
+    presence::{missed_directory_events, replays_presence},
+};
 use crate::{
     channels::{ChannelShard, Forgotten, Member, Ranks},
     command::{MemberRank, ModeChange, Target},
@@ -18,14 +24,6 @@ use crate::{
     ids::{ChannelId, Position, ShardId, UserId},
     replay_buffer::{Audience, FoundEvent},
 };
-
-/// Member count above which a channel is considered large.
-///
-/// Joins, parts and quits are expensive in a large channel, because each is sent to every member.
-pub const LARGE_CHANNEL_THRESHOLD: usize = 1_000;
-/// Approximate maximum number of joins and parts to replay for a large channel. If there are more, none are
-/// replayed.
-const MAX_REPLAYED_MEMBERSHIP_CHANGES: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replay {
@@ -84,7 +82,8 @@ pub enum Gap {
 /// - A disconnect takes two steps. Each shard removes the user from its channels (`Forgotten`, which clients
 ///   do not see), and then the nick is released (`NickReleased`, shown as QUIT). The QUIT is shown if the two
 ///   users shared a channel at the first step.
-/// - Joins and parts in a large channel are omitted if there are too many.
+/// - The presence of other users is omitted in an auditorium. It is also omitted in a large channel if `lists` is
+///   [`MemberLists::OnDemand`], or if the channel has too many joins and parts. Omitted presence causes no gap.
 ///
 /// # Events that were evicted
 ///
@@ -94,6 +93,7 @@ pub enum Gap {
 /// - If a `Forgotten` event was evicted, the shard's record of the departed user decides whether the QUIT is
 ///   shown. If that record was pruned as well, the QUIT is omitted, and a gap is reported for every channel
 ///   that the two users may have shared.
+/// - After hundreds of missed user changes, a QUIT whose `Forgotten` event was evicted may be omitted without a gap.
 /// - An evicted QUIT is detected only for the last 1,024 users who left.
 /// - A gap in a deleted channel is reported as long as the user's departure from the channel is in the replay
 ///   buffer. After that, the departure itself is reported as missing.
@@ -117,8 +117,9 @@ pub fn replay<'a>(
     directory: &'a Directory,
     shards: impl IntoIterator<Item = &'a ChannelShard>,
     seen: &BTreeMap<ShardId, Position>,
+    lists: MemberLists,
 ) -> Replay {
-    let (mut view, mut gaps) = ReplayState::new(user, directory, shards, seen);
+    let (mut view, mut gaps) = ReplayState::new(user, directory, shards, seen, lists);
     let shards = || view.shards.values();
     let mut events_read = view.directory_events.len() + shards().map(|view| view.events.len()).sum::<usize>();
     planted_bug!(ReplayReadsAll => events_read = shards().map(|it| it.shard.replay_buffer().len()).sum());
@@ -130,7 +131,9 @@ pub fn replay<'a>(
     {
         gaps.insert(Gap::Direct { shard: ShardId::DIRECTORY, oldest: directory.replay_buffer().oldest() });
     }
-    view.add_earlier_pending_quits(directory);
+    if view.has_presence {
+        view.add_earlier_pending_quits(directory);
+    }
     Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, events_read }
 }
 
@@ -140,10 +143,11 @@ pub fn gaps<'a>(
     directory: &'a Directory,
     shards: &'a [ChannelShard],
     seen: &BTreeMap<ShardId, Position>,
+    lists: MemberLists,
 ) -> Vec<Gap> {
-    let (view, gaps) = ReplayState::new(user, directory, shards, seen);
+    let (view, gaps) = ReplayState::new(user, directory, shards, seen, lists);
     if view.is_own_change_evicted(directory) {
-        return replay(user, directory, shards, seen).gaps;
+        return replay(user, directory, shards, seen, lists).gaps;
     }
     gaps.into_iter().collect()
 }
@@ -157,18 +161,12 @@ pub fn may_have_user_changes(directory: &Directory, after: Position, up_to: Posi
     after.0 + 1 < replay_buffer.oldest().0 || replay_buffer.has_user_change(after, up_to)
 }
 
-/// Returns whether `channel` has too many joins and parts after position `after` to replay them.
-///
-/// Only channels with more than [`LARGE_CHANNEL_THRESHOLD`] members have such a limit.
-fn has_too_many_membership_changes(shard: &ChannelShard, channel: ChannelId, after: Position) -> bool {
-    let is_large =
-        shard.channel(channel).is_some_and(|channel| channel.members.len() > LARGE_CHANNEL_THRESHOLD);
-    is_large
-        && shard.replay_buffer().has_more_events_than(
-            MAX_REPLAYED_MEMBERSHIP_CHANGES,
-            after,
-            Audience::ChannelMembership(channel),
-        )
+/// Returns the channels of `shard` that `user` is in, or has left after position `after`.
+fn present_and_left_channels(shard: &ChannelShard, user: UserId, after: Position) -> BTreeSet<ChannelId> {
+    let own_events = shard.replay_buffer().events_for(after, &BTreeSet::from([Audience::User(user)]));
+    let changes = own_events.iter().flat_map(|found| membership_changes(found.event));
+    let left = changes.filter(|(who, ..)| *who == user).map(|(_, channel, _)| channel);
+    shard.channels_of(user).chain(left).collect()
 }
 
 /// Returns whether a nick change or QUIT of the former channel member `user` may be missing from the replay.
@@ -202,6 +200,14 @@ struct MembershipChange {
     is_join: bool,
 }
 
+/// The users whom one shard has removed, and whose QUIT the client missed but cannot be replayed.
+struct LostDepartures<'a> {
+    /// The records of the users whose QUIT was evicted.
+    with_evicted_quit: Vec<&'a Forgotten>,
+    /// The positions at which the shard removed users whose channels are no longer known.
+    with_unknown_channels: Vec<Position>,
+}
+
 struct ShardReplayState<'a> {
     shard: &'a ChannelShard,
     after: Position,
@@ -227,6 +233,10 @@ struct ReplayState<'a> {
     directory_events: Vec<FoundEvent<'a>>,
     shards: BTreeMap<ShardId, ShardReplayState<'a>>,
     membership: BTreeMap<ChannelId, ReplayMember>,
+    /// The user's present and left channels in which the presence of other users is not replayed.
+    without_presence: BTreeSet<ChannelId>,
+    /// Whether the user has a present or left channel in which presence is replayed.
+    has_presence: bool,
     /// Users who have disconnected from a shared channel and whose QUIT has not been replayed yet.
     pending_quits: BTreeSet<UserId>,
 }
@@ -252,6 +262,7 @@ impl<'a> ReplayState<'a> {
         directory: &'a Directory,
         shards: impl IntoIterator<Item = &'a ChannelShard>,
         seen: &BTreeMap<ShardId, Position>,
+        lists: MemberLists,
     ) -> (Self, BTreeSet<Gap>) {
         let shards: Vec<&ChannelShard> = shards.into_iter().collect();
         let seen_of = |shard: ShardId| seen.get(&shard).copied().unwrap_or_default();
@@ -261,26 +272,48 @@ impl<'a> ReplayState<'a> {
             .iter()
             .filter_map(|shard| shard.replay_buffer().directory_position(seen_of(shard.shard())));
         let directory_seen = implied_seen.fold(seen_of(ShardId::DIRECTORY).max(Position(user.0)), Ord::max);
-        let concerned = BTreeSet::from([Audience::ChannelPeers, Audience::User(user)]);
+        let mut with_presence = Vec::new();
+        let mut without_presence = BTreeSet::new();
+        let mut channels_by_shard = Vec::new();
+        for shard in shards {
+            let after = seen_of(shard.shard());
+            let channels = present_and_left_channels(shard, user, after);
+            for channel in &channels {
+                if replays_presence(shard, *channel, after, lists) {
+                    with_presence.push((shard, *channel));
+                } else {
+                    without_presence.insert(*channel);
+                }
+            }
+            channels_by_shard.push((shard, channels));
+        }
         let mut view = Self {
             user,
             account: ReplayAccount::of(user, directory),
             directory_seen,
-            directory_events: directory.replay_buffer().events_for(directory_seen, &concerned),
+            directory_events: missed_directory_events(directory, user, directory_seen, &with_presence),
             shards: BTreeMap::new(),
             membership: BTreeMap::new(),
+            without_presence,
+            has_presence: !with_presence.is_empty(),
             pending_quits: BTreeSet::new(),
         };
         let changed =
             view.directory_events.iter().filter_map(|found| found.event.kind.changed_user()).collect();
         let mut gaps = BTreeSet::new();
-        for shard in shards {
-            view.rewind(shard, seen_of(shard.shard()), &changed);
+        for (shard, channels) in channels_by_shard {
+            view.rewind(shard, seen_of(shard.shard()), &channels, &changed);
         }
         for shard in view.shards.values() {
             view.find_gaps(directory, shard, &mut gaps);
         }
         (view, gaps)
+    }
+
+    /// Returns whether the user is in `channel` at the current point of the replay, and is shown the presence of its
+    /// other members.
+    fn sees_presence_in(&self, channel: ChannelId) -> bool {
+        self.membership.contains_key(&channel) && !self.without_presence.contains(&channel)
     }
 
     /// Returns whether the client missed a change to its own user (such as a new nick) that is no longer in
@@ -290,11 +323,17 @@ impl<'a> ReplayState<'a> {
     }
 
     /// Reconstructs which channels of `shard` the user was in at position `after`, by undoing all later
-    /// events.
+    /// events. `channels` are the user's present channels, and those that the user has left since.
     ///
     /// Also records when each of `changed_users` joined and left those channels. These are the users with a
     /// missed change, such as a new nick.
-    fn rewind(&mut self, shard: &'a ChannelShard, after: Position, changed_users: &BTreeSet<UserId>) {
+    fn rewind(
+        &mut self,
+        shard: &'a ChannelShard,
+        after: Position,
+        channels: &BTreeSet<ChannelId>,
+        changed_users: &BTreeSet<UserId>,
+    ) {
         for id in shard.channels_of(self.user) {
             if let Some(member) = shard.channel(id).and_then(|channel| channel.member(self.user)) {
                 self.membership.insert(id, ReplayMember(*member));
@@ -302,13 +341,10 @@ impl<'a> ReplayState<'a> {
         }
         let replay_buffer = shard.replay_buffer();
         let mut concerned = BTreeSet::from([Audience::User(self.user)]);
-        let own = replay_buffer.events_for(after, &concerned);
-        let left = own.iter().flat_map(|found| membership_changes(found.event));
-        let left = left.filter(|(who, ..)| *who == self.user).map(|(_, channel, _)| channel);
-        for channel in shard.channels_of(self.user).chain(left) {
-            concerned.insert(Audience::Channel(channel));
-            if !has_too_many_membership_changes(shard, channel, after) {
-                concerned.insert(Audience::ChannelMembership(channel));
+        for channel in channels {
+            concerned.insert(Audience::Channel(*channel));
+            if !self.without_presence.contains(channel) {
+                concerned.insert(Audience::ChannelMembership(*channel));
             }
         }
         concerned.extend(self.account.iter().flat_map(ReplayAccount::audiences));
@@ -346,40 +382,18 @@ impl<'a> ReplayState<'a> {
     /// Adds one entry to `gaps` for each affected channel, and one for events addressed directly to the user.
     fn find_gaps(&self, directory: &Directory, view: &ShardReplayState<'_>, gaps: &mut BTreeSet<Gap>) {
         let ShardReplayState { shard, after, .. } = *view;
-        let directory_seen = self.directory_seen;
         let oldest = shard.replay_buffer().oldest();
-        let oldest_in_directory = directory.replay_buffer().oldest();
-        let quits: Vec<&Forgotten> = directory
-            .users_with_evicted_quit(directory_seen)
-            .filter_map(|user| shard.forgotten_user(user))
-            .collect();
-        let unknown_departures = self.departures_with_unknown_channels(shard);
+        let departures = LazyCell::new(|| self.find_lost_departures(directory, shard));
         for (id, ReplayMember(own)) in self.membership.iter().filter(|(id, _)| id.shard == shard.shard()) {
-            let events_evicted =
-                shard.last_evicted_in_channel(*id).is_some_and(|last| last > after && last >= own.joined);
-            let shown = directory_seen.max(own.joined_directory_position);
-            let is_name_evicted = |(other, member): (&UserId, &Member)| {
-                last_evicted_change_of(directory, *other).is_some_and(|last_evicted_change| {
-                    last_evicted_change > shown.max(member.joined_directory_position)
-                })
+            let is_missed = |evicted: Position| evicted > after && evicted >= own.joined;
+            let has_evicted_presence = shard.last_evicted_presence(*id).is_some_and(is_missed);
+            let has_presence_gap = if self.without_presence.contains(id) {
+                // Only the user's own JOIN matters.
+                has_evicted_presence && own.joined > after
+            } else {
+                has_evicted_presence || self.may_miss_member_change(directory, view, *id, own, &departures)
             };
-            let names_evicted = || {
-                shard.channel(*id).is_some_and(|channel| channel.members.iter().any(is_name_evicted))
-                    || view
-                        .former_members(*id)
-                        .any(|user| is_former_member_change_evicted(directory, user, shown))
-            };
-            // The member was removed (`Forgotten`) before the replay starts, and the QUIT that followed was
-            // evicted.
-            let is_quit_evicted =
-                |left: &&Forgotten| left.channels.contains(id) && (own.joined..=after).contains(&left.at);
-            let quits_evicted = || quits.iter().any(is_quit_evicted);
-            let directory_events_evicted = directory_seen.0 + 1 < oldest_in_directory.0;
-            let may_miss_quit = unknown_departures.iter().any(|at| (own.joined..=after).contains(at));
-            if events_evicted
-                || may_miss_quit
-                || (directory_events_evicted && (names_evicted() || quits_evicted()))
-            {
+            if has_presence_gap || shard.last_evicted_in_channel(*id).is_some_and(is_missed) {
                 let name =
                     view.channel_name(*id).expect("the channel exists, or the replay buffer has the leave");
                 gaps.insert(Gap::Channel { channel: *id, name, oldest });
@@ -392,10 +406,43 @@ impl<'a> ReplayState<'a> {
         }
     }
 
-    /// Returns the positions at which `shard` removed users whose QUIT the client missed, and whose channels
-    /// are no longer known.
-    fn departures_with_unknown_channels(&self, shard: &ChannelShard) -> Vec<Position> {
-        let mut positions = Vec::new();
+    /// Returns whether the client may have missed a QUIT or a profile change of another member of `channel` that
+    /// cannot be replayed. `own` is the user's membership.
+    fn may_miss_member_change(
+        &self,
+        directory: &Directory,
+        view: &ShardReplayState<'_>,
+        channel: ChannelId,
+        own: &Member,
+        departures: &LostDepartures<'_>,
+    ) -> bool {
+        let before_replay = own.joined..=view.after;
+        if departures.with_unknown_channels.iter().any(|at| before_replay.contains(at)) {
+            return true;
+        }
+        if self.directory_seen.0 + 1 >= directory.replay_buffer().oldest().0 {
+            return false;
+        }
+        let shown = self.directory_seen.max(own.joined_directory_position);
+        let has_evicted_change = |(other, member): (UserId, &Member)| {
+            last_evicted_change_of(directory, other)
+                .is_some_and(|change| change > shown.max(member.joined_directory_position))
+        };
+        // The members are scanned only if any user of the room has such a change.
+        let present = view.shard.channel(channel).filter(|_| directory.last_evicted_change > shown);
+        let is_shared =
+            |left: &&Forgotten| left.channels.contains(&channel) && before_replay.contains(&left.at);
+        present.is_some_and(|found| found.members.iter().any(has_evicted_change))
+            || view
+                .former_members(channel)
+                .any(|user| is_former_member_change_evicted(directory, user, shown))
+            || departures.with_evicted_quit.iter().any(is_shared)
+    }
+
+    fn find_lost_departures<'s>(&self, directory: &Directory, shard: &'s ChannelShard) -> LostDepartures<'s> {
+        let users = directory.users_with_evicted_quit(self.directory_seen);
+        let with_evicted_quit = users.filter_map(|user| shard.forgotten_user(user)).collect();
+        let mut with_unknown_channels = Vec::new();
         for found in &self.directory_events {
             if let EventKind::NickReleased { user, prefix, forgotten, .. } = &found.event.kind
                 && let Some((_, at)) = forgotten.iter().find(|(id, _)| *id == shard.shard())
@@ -403,10 +450,10 @@ impl<'a> ReplayState<'a> {
                 && shard.forgotten_user(*user).is_none()
                 && !is_mailbox_prefix(prefix)
             {
-                positions.push(*at);
+                with_unknown_channels.push(*at);
             }
         }
-        positions
+        LostDepartures { with_evicted_quit, with_unknown_channels }
     }
 
     /// Applies the user's own rank changes (such as `+o`) from a `ModeChanged` event, or reverts them if
@@ -516,21 +563,22 @@ impl<'a> ReplayState<'a> {
                 if own {
                     self.membership.insert(*channel, ReplayMember::joined(*created));
                 }
-                self.membership.contains_key(channel)
+                own || self.sees_presence_in(*channel)
             }
-            EventKind::Parted { channel, .. } => {
-                let was_in = self.membership.contains_key(channel);
-                if own {
-                    self.membership.remove(channel);
-                }
-                was_in
+            EventKind::Parted { channel, .. } if own => self.membership.remove(channel).is_some(),
+            EventKind::Parted { channel, .. } => self.sees_presence_in(*channel),
+            EventKind::Kicked { channel, target, .. } if *target == self.user => {
+                self.membership.remove(channel).is_some()
             }
-            EventKind::Kicked { channel, target, .. } => {
-                let was_in = self.membership.contains_key(channel);
-                if *target == self.user {
-                    self.membership.remove(channel);
-                }
-                was_in
+            EventKind::Kicked { channel, .. } => {
+                let shard = self.shards.get(&channel.shard).map(|view| view.shard);
+                let is_hidden = shard.is_some_and(|shard| shard.hides_departure(*channel, event.position));
+                self.membership.contains_key(channel) && (own || !is_hidden)
+            }
+            EventKind::Message { target: Target::Channel { channel, .. }, message, .. }
+                if message.is_typing_notification() && self.without_presence.contains(channel) =>
+            {
+                own
             }
             EventKind::TopicChanged { channel, .. } => self.membership.contains_key(channel),
             EventKind::ModeChanged { channel, .. } => {
@@ -551,7 +599,7 @@ impl<'a> ReplayState<'a> {
                 topics.iter().any(|(channel, _)| self.membership.contains_key(channel))
             }
             EventKind::Forgotten { user, channels } => {
-                if channels.iter().any(|channel| self.membership.contains_key(channel)) {
+                if channels.iter().any(|channel| self.sees_presence_in(*channel)) {
                     self.pending_quits.insert(*user);
                 }
                 false
@@ -574,7 +622,7 @@ impl<'a> ReplayState<'a> {
     }
 
     fn shares_channel(&self, other: UserId) -> bool {
-        self.membership.keys().any(|channel| {
+        self.membership.keys().filter(|channel| !self.without_presence.contains(channel)).any(|channel| {
             self.shards.get(&channel.shard).is_some_and(|view| view.was_member(other, *channel))
         })
     }
@@ -604,8 +652,12 @@ impl<'a> ReplayState<'a> {
     }
 
     /// Returns whether the resuming user was in `channel` at position `at`, which must be before the first
-    /// replayed event. A membership whose end was evicted from the replay buffer does not count.
+    /// replayed event. A membership whose end was evicted from the replay buffer does not count, and nor does a
+    /// channel whose presence is not replayed.
     fn was_in_channel(&self, shard: &ChannelShard, channel: ChannelId, at: Position) -> bool {
+        if self.without_presence.contains(&channel) {
+            return false;
+        }
         let own = shard.replay_buffer().events_for(at, &BTreeSet::from([Audience::User(self.user)]));
         let next_change = own.iter().find_map(|found| {
             let mut changes = membership_changes(found.event).into_iter();

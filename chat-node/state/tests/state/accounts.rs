@@ -8,7 +8,7 @@ use chat_state::{
     event::EventKind,
     ids::{Incarnation, Position, ShardId, UserId},
     outcome::{Outcome, Refusal},
-    replay::replay,
+    replay::{MemberLists, replay},
 };
 
 use crate::room::{ClientSession, Room, expect_event, refused};
@@ -97,7 +97,7 @@ fn closing_a_mailbox_is_not_replayed_as_a_quit() {
     room.now_ms += 400_000;
     room.join(bob, "#lounge");
     room.release_nick(node, user);
-    let replayed = replay(bob.user, &room.directory, &room.shards, &seen).events;
+    let replayed = replay(bob.user, &room.directory, &room.shards, &seen, MemberLists::Live).events;
     let kinds: Vec<_> = replayed.iter().map(|replayed| &replayed.event.kind).collect();
     assert!(matches!(kinds[..], [EventKind::Joined { .. }]), "{kinds:?}");
 }

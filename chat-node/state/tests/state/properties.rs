@@ -211,8 +211,8 @@ proptest! {
             for channel in shard.channels() {
                 let stays = channel.declared_topic.is_some() || shard.registration(channel.id).is_some() || shard.is_empty_and_awaiting_deletion(channel);
                 prop_assert!(!channel.members.is_empty() || stays);
-                for user in channel.members.keys() {
-                    prop_assert!(shard.channels_of(*user).any(|id| id == channel.id));
+                for user in channel.members.users() {
+                    prop_assert!(shard.channels_of(user).any(|id| id == channel.id));
                 }
                 prop_assert!(channel.limit.is_none_or(|limit| limit > 0));
                 let listed = channel.bans.len() + channel.exceptions.len() + channel.invitations.len();

@@ -8,7 +8,7 @@ use chat_state::{
     directory::Directory,
     event::{Event, EventKind},
     ids::{ChannelId, Position, ShardId, UserId},
-    replay::{Gap, Replay, replay},
+    replay::{Gap, MemberLists, Replay, replay},
 };
 use proptest::prelude::*;
 
@@ -47,7 +47,7 @@ struct Observer {
 
 impl Observer {
     fn members(shard: &ChannelShard, channel: ChannelId) -> BTreeSet<UserId> {
-        shard.channel(channel).map(|channel| channel.members.keys().copied().collect()).unwrap_or_default()
+        shard.channel(channel).map(|channel| channel.members.users().collect()).unwrap_or_default()
     }
 
     fn sees_channel(&mut self, before: &ChannelShard, after: &ChannelShard, event: &std::sync::Arc<Event>) {
@@ -66,7 +66,7 @@ impl Observer {
                 let ranked = channel.members.iter().filter(|(_, member)| {
                     min_rank.is_none_or(|lowest| member.prefixes().any(|rank| rank >= lowest))
                 });
-                ranked.map(|(user, _)| *user).chain(event.actor).collect()
+                ranked.map(|(user, _)| user).chain(event.actor).collect()
             }
             EventKind::Message { target: Target::User { user }, .. } => {
                 event.actor.into_iter().chain([*user]).collect()
@@ -169,7 +169,7 @@ proptest! {
                 .filter(|(_, _, viewers)| viewers.contains(&user))
                 .map(|(shard, event, _)| (*shard, event.position))
                 .collect();
-            let replay = replay(user, &room.directory, &room.shards, &stops[lost]);
+            let replay = replay(user, &room.directory, &room.shards, &stops[lost], MemberLists::Live);
             prop_assert_eq!(event_ids(&replay), expected, "user {}", user);
             prop_assert_eq!(replay.gaps, []);
         }
@@ -195,7 +195,7 @@ proptest! {
                 .filter(is_shown)
                 .map(|(shard, event, _)| (*shard, event.position))
                 .collect();
-            let replay = replay(user, &room.directory, &room.shards, &seen);
+            let replay = replay(user, &room.directory, &room.shards, &seen, MemberLists::Live);
             let got = event_ids(&replay);
             prop_assert_eq!(got.len(), expected.len(), "user {}", user);
             prop_assert_eq!(got.into_iter().collect::<BTreeSet<_>>(), expected);
@@ -216,7 +216,7 @@ proptest! {
             shard => room.shard(shard).replay_buffer().oldest(),
         };
         for user in alive(&room) {
-            let replay = replay(user, &room.directory, &room.shards, &stops[lost]);
+            let replay = replay(user, &room.directory, &room.shards, &stops[lost], MemberLists::Live);
             let mut missing_in: BTreeSet<ChannelId> = BTreeSet::new();
             let mut own_missing: BTreeSet<ChannelId> = BTreeSet::new();
             let mut missing_direct: BTreeSet<ShardId> = BTreeSet::new();
@@ -354,7 +354,7 @@ fn two_in_lounge() -> (Room, ClientSession, ClientSession, ChannelId) {
 }
 
 fn kinds(room: &Room, user: UserId, seen: &BTreeMap<ShardId, Position>) -> Vec<&'static str> {
-    replay(user, &room.directory, &room.shards, seen)
+    replay(user, &room.directory, &room.shards, seen, MemberLists::Live)
         .events
         .iter()
         .map(|replayed| match &replayed.event.kind {
@@ -441,7 +441,8 @@ fn an_evicted_nick_change_is_a_gap_in_shared_channels() {
     room.now_ms += 400_000;
     room.open(alice.node, "passer");
     let oldest = room.one().replay_buffer().oldest();
-    let gaps = |room: &Room, seen| replay(alice.user, &room.directory, &room.shards, seen).gaps;
+    let gaps =
+        |room: &Room, seen| replay(alice.user, &room.directory, &room.shards, seen, MemberLists::Live).gaps;
     assert_eq!(gaps(&room, &seen), [channel_gap(&room, channel, oldest)]);
     assert_eq!(gaps(&room, &positions(&room)), []);
     let _ = quiet;
@@ -475,7 +476,7 @@ fn an_evicted_quit_is_a_gap() {
     room.directory = Directory::restore(&room.directory.encode_state()).unwrap();
     expect_event(room.send_to_channel(alice, channel, "still here", None));
     let oldest = room.one().replay_buffer().oldest();
-    let gaps = |user, seen| replay(user, &room.directory, &room.shards, seen).gaps;
+    let gaps = |user, seen| replay(user, &room.directory, &room.shards, seen, MemberLists::Live).gaps;
     assert_eq!(gaps(alice.user, &seen), [channel_gap(&room, channel, oldest)]);
     assert_eq!(gaps(alice.user, &seen_all), []);
     assert_eq!(gaps(stranger.user, &seen), []);
@@ -494,8 +495,11 @@ fn a_quit_is_not_replayed_to_non_members_after_an_eviction() {
     room.join(latecomer, "#lounge");
     room.now_ms += 400_000;
     room.topic(outsider, other, "evicts the older events");
-    let has_pending_quit =
-        |user| replay(user, &room.directory, &room.shards, &seen).pending_quits.contains(&bob.user);
+    let has_pending_quit = |user| {
+        replay(user, &room.directory, &room.shards, &seen, MemberLists::Live)
+            .pending_quits
+            .contains(&bob.user)
+    };
     assert_eq!([alice.user, outsider.user, latecomer.user].map(has_pending_quit), [true, false, false]);
     room.release_nick(alice.node, bob.user);
     let has_quit = |user| kinds(&room, user, &seen).contains(&"QUIT");
@@ -521,10 +525,10 @@ fn a_quit_with_unknown_channels_is_a_gap() {
     assert_eq!(room.one().forgotten_user(bob.user), None);
     let seen = positions(&room);
     room.propose_to_directory(alice.node, DirectoryCommand::ReleaseNick { user: bob.user, forgotten });
-    let missed = replay(outsider.user, &room.directory, &room.shards, &seen);
+    let missed = replay(outsider.user, &room.directory, &room.shards, &seen, MemberLists::Live);
     assert_eq!((missed.events, missed.gaps), (vec![], vec![]));
     let gap = channel_gap(&room, channel, room.one().replay_buffer().oldest());
-    assert_eq!(replay(alice.user, &room.directory, &room.shards, &seen).gaps, [gap]);
+    assert_eq!(replay(alice.user, &room.directory, &room.shards, &seen, MemberLists::Live).gaps, [gap]);
 }
 
 #[test]
@@ -564,12 +568,12 @@ fn a_client_in_quiet_channels_has_no_gap_after_other_events_are_evicted() {
         room.release_closing_users(alice.node);
     }
     assert!(room.one().replay_buffer().oldest() > left[&ShardId(1)]);
-    let after_leaving = replay(bob.user, &room.directory, &room.shards, &left);
+    let after_leaving = replay(bob.user, &room.directory, &room.shards, &left, MemberLists::Live);
     assert_eq!((after_leaving.gaps, after_leaving.events), (vec![], vec![]));
     let oldest = room.one().replay_buffer().oldest();
-    let before_leaving = replay(bob.user, &room.directory, &room.shards, &seen_by_bob);
+    let before_leaving = replay(bob.user, &room.directory, &room.shards, &seen_by_bob, MemberLists::Live);
     assert_eq!(before_leaving.gaps, [Gap::Direct { shard: ShardId(1), oldest }], "its own PART was evicted");
-    let alices = replay(alice.user, &room.directory, &room.shards, &left);
+    let alices = replay(alice.user, &room.directory, &room.shards, &left, MemberLists::Live);
     assert_eq!(alices.gaps, [channel_gap(&room, channel, oldest)]);
 }
 
@@ -580,10 +584,10 @@ fn a_restored_room_replays_the_same() {
     room.send_to_channel(bob, channel, "one", None);
     room.send_direct(bob, alice.user, "two", None);
     room.kick(alice, channel, bob.user);
-    let before = replay(bob.user, &room.directory, &room.shards, &seen);
+    let before = replay(bob.user, &room.directory, &room.shards, &seen, MemberLists::Live);
     room.directory = Directory::restore(&room.directory.encode_state()).unwrap();
     room.shards[0] = crate::room::history::restarted(room.one());
-    assert_eq!(replay(bob.user, &room.directory, &room.shards, &seen), before);
+    assert_eq!(replay(bob.user, &room.directory, &room.shards, &seen, MemberLists::Live), before);
     assert_eq!(before.events.len(), 3);
 }
 
@@ -602,7 +606,7 @@ fn a_replay_reads_only_the_events_that_the_user_missed() {
         }
     }
     let missed = |user, seen: &_| {
-        let replay = replay(user, &room.directory, &room.shards, seen);
+        let replay = replay(user, &room.directory, &room.shards, seen, MemberLists::Live);
         (replay.events.len(), replay.events_read)
     };
     assert_eq!(missed(alice.user, &seen), (20, 20));

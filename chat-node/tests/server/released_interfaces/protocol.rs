@@ -20,7 +20,7 @@ fn capabilities_tokens_and_commands_are_still_there() {
         let tokens = client.wait(" 005 early ");
         client.send("QUIT");
         client.read_until_closed();
-        tokens.contains(",CHMRimnst ")
+        tokens.contains(",CHMRimnstu ")
     });
     released::check("protocol.txt", &offered_features(&node), name_lists::breaking_changes);
 }
@@ -40,7 +40,7 @@ fn files_push_and_hooks_keep_their_capabilities_tokens_and_metrics() {
         let offered = offered_features(&node);
         // Each room has its own key.
         let key = offered.lines().find_map(|line| line.strip_prefix("005 VAPID="))?;
-        let is_at_feature_level = offered.contains("FILEHOST") && offered.contains(",CHMRimnst");
+        let is_at_feature_level = offered.contains("FILEHOST") && offered.contains(",CHMRimnstu");
         is_at_feature_level.then(|| offered.replace(key, "KEY"))
     });
     released::check("protocol-files-push.txt", &offered, name_lists::breaking_changes);

@@ -149,7 +149,7 @@ impl Hints {
                     })
                 };
                 let channel = reference.shard(channel.shard).channel(*channel);
-                let members = channel.into_iter().flat_map(|channel| channel.members.keys().copied());
+                let members = channel.into_iter().flat_map(|channel| channel.members.users());
                 Some(members.filter(|user| !is_new(*user)).collect())
             }
             Command::Channel(ChannelCommand::Message { target: Target::User { user }, .. }) => {

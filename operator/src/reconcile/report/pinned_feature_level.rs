@@ -83,6 +83,7 @@ fn configured_fields(config: &NodeConfig) -> impl Iterator<Item = (&'static str,
     // A room without shares behaves as if the share were 100%.
     let limits_share = chat.history.max_share_percent.is_some_and(|percent| percent < 100);
     let restricts_broadcasts = channels().any(|channel| channel.modes.contains('H'));
+    let has_auditorium = channels().any(|channel| channel.modes.contains('u'));
     let sets_operators = channels().any(|channel| !channel.operators.is_empty());
     let sets_modes = channels().any(|channel| !channel.modes.is_empty());
     let sets_key = channels().any(|channel| channel.key.is_some());
@@ -103,6 +104,7 @@ fn configured_fields(config: &NodeConfig) -> impl Iterator<Item = (&'static str,
         ("spec.push", Feature::Push, push.is_some()),
         ("spec.chat.keepChannels", Feature::KeptChannels, chat.keep_channels),
         ("the mode H in spec.chat.channels[].modes", Feature::RestrictedBroadcastsMode, restricts_broadcasts),
+        ("the mode u in spec.chat.channels[].modes", Feature::Auditoriums, has_auditorium),
     ]
     .into_iter()
     .filter_map(|(field, feature, is_set)| is_set.then_some((field, feature)))

@@ -60,6 +60,8 @@ pub(crate) struct Room {
     pub(crate) pauses_snapshots: bool,
     /// Connections that the worker closed and that the script has not checked yet.
     pub(crate) closed: BTreeMap<ConnectionId, CloseReason>,
+    /// Connections whose sockets the I/O layer would have written to.
+    pub(crate) written: BTreeSet<ConnectionId>,
     /// Connections that the client has closed, but whose received commands the worker is still running.
     left: BTreeSet<ConnectionId>,
 }
@@ -138,6 +140,7 @@ impl Room {
             pauses_searches: false,
             pauses_snapshots: false,
             closed: BTreeMap::new(),
+            written: BTreeSet::new(),
             left: BTreeSet::new(),
         };
         room.start();
@@ -315,6 +318,11 @@ impl Room {
         self.run_until_idle();
     }
 
+    /// Returns the number of requests that are queued in paused logs.
+    pub(crate) fn waiting_requests(&self) -> usize {
+        self.logs.values().map(|log| log.waiting.len()).sum()
+    }
+
     pub(crate) fn pause_searches(&mut self, on: bool) {
         self.pauses_searches = on;
         self.run_until_idle();
@@ -398,7 +406,7 @@ impl Room {
             self.enqueue(requests);
             let jobs = self.background_jobs.run(&self.worker, self.now);
             self.enqueue(jobs);
-            self.worker.take_dirty();
+            self.written.extend(self.worker.take_dirty());
             self.worker.take_resumed_reading();
             for (id, close) in self.worker.take_closing() {
                 if self.left.remove(&id) {

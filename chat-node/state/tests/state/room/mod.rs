@@ -512,7 +512,7 @@ impl Room {
                     Some(MemberRank::Voice) => "+",
                     None => "",
                 };
-                format!("{prefix}{}", self.directory.user(*user).map_or("?", |user| &user.nick))
+                format!("{prefix}{}", self.directory.user(user).map_or("?", |user| &user.nick))
             })
             .collect();
         names.sort();

@@ -101,6 +101,16 @@ impl ChannelShard {
         self.account_channel(account, channel).is_some()
     }
 
+    /// Like [`Self::accounts_of_channel`], in ascending order from `first`.
+    pub fn accounts_of_channel_from(
+        &self,
+        channel: ChannelId,
+        first: AccountNumber,
+    ) -> impl Iterator<Item = AccountNumber> {
+        let entries = self.indexes.accounts_by_channel.keys_from(move |key| *key < (channel, first));
+        entries.take_while(move |(other, _)| *other == channel).map(|(_, account)| *account)
+    }
+
     pub(super) fn account_exemptions(&self, account: AccountNumber, channel: ChannelId) -> JoinExemptions {
         let Some(entry) = self.account_channel(account, channel) else { return JoinExemptions::default() };
         let (invite_only_at, key_at) = self

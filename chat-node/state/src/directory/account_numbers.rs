@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::{DeletedAccount, NamedAccount, Period},
-    directory::{Account, Directory, apply::Effect},
+    directory::{Account, Directory, account_links::AccountIndex, apply::Effect},
     event::EventKind,
     ids::{AccountNumber, PersonId, UserId},
     names::folded,
@@ -37,6 +37,9 @@ pub(super) struct AccountNumbers {
     ended: BTreeMap<AccountNumber, DeletedAccount>,
     /// The latest registration time of any account that was deleted or lost its name, in Unix milliseconds.
     latest_removed_registration_ms: u64,
+    /// Index from an account name to its keys in `ended`. Rebuilt when a snapshot is loaded.
+    #[serde(skip)]
+    ended_by_name: AccountIndex<AccountNumber>,
 }
 
 /// Identifies the messages to erase along with an account: all of the account's user IDs, and the nicks of
@@ -60,6 +63,12 @@ impl AccountNumbers {
     pub(super) fn share_names(&mut self, share_name: impl Fn(&mut Arc<str>)) {
         self.numbers.update_entries(|name, _| share_name(name));
         self.names.update_entries(|_, name| share_name(name));
+    }
+
+    pub(super) fn rebuild_index(&mut self) {
+        for (number, ended) in &self.ended {
+            self.ended_by_name.insert(ended.name.as_str().into(), *number);
+        }
     }
 
     /// Removes the mapping between an account's name and its number, and returns the number. Returns `None`
@@ -89,6 +98,7 @@ impl AccountNumbers {
         }
         let (users, nicks) = erased.map(|erased| (erased.users, erased.nicks)).unzip();
         let users_to_erase = users.map(|users| users.into_iter().chain(closing).collect());
+        self.ended_by_name.insert(name.into(), number);
         self.ended.insert(
             number,
             DeletedAccount {
@@ -185,7 +195,8 @@ impl Directory {
     /// must not inherit them. Returns `None` if no channel can still have such exceptions.
     pub fn previous_owners_period(&self, account: &NamedAccount) -> Option<Period> {
         let name = folded(&account.name);
-        let ended = self.accounts.numbers.ended.values().filter(|ended| ended.name == name);
+        let numbers = &self.accounts.numbers;
+        let ended = numbers.ended_by_name.values_of(&name).filter_map(|number| numbers.ended.get(&number));
         ended
             .map(|ended| ended.name_period)
             .chain(self.displaced_account_period(&name).map(|(_, period)| period))
@@ -209,7 +220,8 @@ impl Directory {
     }
 
     pub(super) fn forget_account(&mut self, number: AccountNumber) -> Result<Effect, Refusal> {
-        self.accounts.numbers.ended.remove(&number).ok_or(Refusal::NoChange)?;
+        let ended = self.accounts.numbers.ended.remove(&number).ok_or(Refusal::NoChange)?;
+        self.accounts.numbers.ended_by_name.remove(ended.name.into(), number);
         self.preferences.remove(&PersonId::Account(number));
         Ok((None, EventKind::Noted))
     }

@@ -69,6 +69,9 @@ pub struct Accounts {
     /// Skipped by serde and encoded separately, because older snapshot formats lack this field.
     #[serde(skip)]
     pub(super) pending_deletions: PendingAccountDeletions,
+    /// Index from each former user that is saved in `pending_deletions` to its key there.
+    #[serde(skip)]
+    pub(super) displaced_users: SharedMap<(UserId, Arc<str>)>,
     #[serde(skip)]
     pub(super) numbers: AccountNumbers,
     #[serde(skip)]
@@ -173,6 +176,9 @@ impl Accounts {
         self.devices.share_names(share_name);
         self.attestations.share_names(share_name);
         self.numbers.share_names(share_name);
+        self.numbers.rebuild_index();
+        self.push.rebuild_index();
+        self.rebuild_displaced_users();
     }
 
     fn insert_sign_in(&mut self, user: UserId, account: &str, at: Position) {

@@ -15,7 +15,7 @@ use crate::{
     command::{AccountId, Credentials, IdentityHash},
     deletions::{Deadline, Deletion},
     directory::{
-        Account, AccountKind, AttestedAccount, Directory, apply::Effect, devices::DevicesOfAccount,
+        Account, AccountKind, Accounts, AttestedAccount, Directory, apply::Effect, devices::DevicesOfAccount,
         former_users::FormerUserList, read_markers::Markers,
     },
     event::EventKind,
@@ -68,6 +68,36 @@ impl PendingAccountDeletion {
     pub(super) fn displaced_account_number(&self) -> Option<AccountNumber> {
         self.saved_data.as_ref()?.number
     }
+
+    /// Returns the keys that [`Accounts::displaced_users`] has for this deletion, whose own key is `key`.
+    fn displaced_user_keys(&self, key: &str) -> impl Iterator<Item = (UserId, Arc<str>)> {
+        let former_users = self.saved_data.iter().flat_map(|saved| &saved.former_users);
+        former_users.map(move |(user, _)| (*user, key.into()))
+    }
+}
+
+impl Accounts {
+    fn insert_pending_deletion(&mut self, key: &str, deletion: PendingAccountDeletion) {
+        self.remove_pending_deletion(key);
+        for user_key in deletion.displaced_user_keys(key) {
+            self.displaced_users.insert(user_key, ());
+        }
+        self.pending_deletions.insert(key.to_owned(), Arc::new(deletion));
+    }
+
+    fn remove_pending_deletion(&mut self, key: &str) -> Option<Arc<PendingAccountDeletion>> {
+        let deletion = self.pending_deletions.remove(key)?;
+        for user_key in deletion.displaced_user_keys(key) {
+            self.displaced_users.remove(&user_key);
+        }
+        Some(deletion)
+    }
+
+    pub(super) fn rebuild_displaced_users(&mut self) {
+        let keys =
+            self.pending_deletions.iter().flat_map(|(key, deletion)| deletion.displaced_user_keys(key));
+        self.displaced_users = keys.map(|key| (key, ())).collect();
+    }
 }
 
 impl Directory {
@@ -91,10 +121,8 @@ impl Directory {
     /// Returns whether `user`, who has quit, was signed in to an account that still exists or whose deletion
     /// can still be undone.
     pub fn is_former_user_retained(&self, user: UserId) -> bool {
-        let mut belongings =
-            self.accounts.pending_deletions.values().filter_map(|aside| aside.saved_data.as_ref());
-        self.account_of_former_user(user).is_some()
-            || belongings.any(|found| found.former_users.iter().any(|(former, _)| *former == user))
+        let displaced = self.accounts.displaced_users.keys_from(|(other, _)| *other < user).next();
+        self.account_of_former_user(user).is_some() || displaced.is_some_and(|(other, _)| *other == user)
     }
 
     /// Returns whether the account `name` is managed by administrators, or was managed and is pending
@@ -159,7 +187,7 @@ impl Directory {
         let mut kind = EventKind::PasswordChanged { account: name.to_owned() };
         let returning = self
             .is_managed_account_removed(name)
-            .then(|| self.accounts.pending_deletions.remove(&key))
+            .then(|| self.accounts.remove_pending_deletion(&key))
             .flatten();
         // The previous owner must not stay signed in to an account that may have privileges.
         if self.account(name).is_some_and(|account| !account.is_managed()) {
@@ -217,7 +245,7 @@ impl Directory {
             self.accounts.attestations.server_operators.remove(&user);
         }
         let sessions = self.close_sessions_of(&key, None)?;
-        if let Some(replaced) = self.accounts.pending_deletions.remove(&key) {
+        if let Some(replaced) = self.accounts.remove_pending_deletion(&key) {
             // Adding the managed account may have been a mistake, so the account that it displaced gets its
             // name back.
             self.displace_account(&key, deadline);
@@ -225,7 +253,7 @@ impl Directory {
         } else {
             let aside = self.take_sign_in_methods(&key, deadline);
             self.save_account(name, None, AccountKind::Managed);
-            self.accounts.pending_deletions.insert(key, Arc::new(aside));
+            self.accounts.insert_pending_deletion(&key, aside);
         }
         Ok(EventKind::AccountLocked { account: name.to_owned(), sessions })
     }
@@ -261,10 +289,8 @@ impl Directory {
             read_markers: self.accounts.read_markers.remove_account(key),
         };
         self.accounts.delete(key);
-        self.accounts.pending_deletions.insert(
-            key.to_owned(),
-            Arc::new(PendingAccountDeletion { saved_data: Some(belongings), ..aside }),
-        );
+        self.accounts
+            .insert_pending_deletion(key, PendingAccountDeletion { saved_data: Some(belongings), ..aside });
     }
 
     fn restore_account(
@@ -310,7 +336,7 @@ impl Directory {
         if let Some((number, had_name)) = self.displaced_account_period(key) {
             self.accounts.numbers.record_deletion(number, key, had_name, None);
         }
-        self.accounts.pending_deletions.remove(key);
+        self.accounts.remove_pending_deletion(key);
         Ok(EventKind::DeletionsChanged)
     }
 
@@ -319,7 +345,7 @@ impl Directory {
     pub(super) fn delete_locked_account(&mut self, name: &str) -> Option<EventKind> {
         let aside = self.pending_account_deletion(name).filter(|aside| aside.saved_data.is_none())?;
         let (account, key) = (aside.account.name.to_string(), folded(name));
-        self.accounts.pending_deletions.remove(&key);
+        self.accounts.remove_pending_deletion(&key);
         Some(EventKind::AccountDeleted { account, users: self.accounts.delete(&key) })
     }
 

@@ -3,19 +3,70 @@
 
 use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
-    command::Preference,
+    command::{NotificationLevel, Preference},
     directory::{Directory, apply::Effect},
     event::EventKind,
     ids::{AccountNumber, PersonId, UserId},
+    names::folded,
     outcome::Refusal,
     shared_map::SharedMap,
 };
 
+type PreferencesByPerson = SharedMap<PersonId, Arc<BTreeSet<Preference>>>;
+
 /// The preferences of each guest and account, such as muted conversations and silenced users.
 ///
 /// Stored only once the feature level supports `Feature::Preferences`.
-pub(super) type Preferences = SharedMap<PersonId, Arc<BTreeSet<Preference>>>;
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "PreferencesByPerson")]
+pub(super) struct Preferences {
+    by_person: PreferencesByPerson,
+    /// Index from a conversation's case-folded name to its followers, who have set its notification level to
+    /// [`NotificationLevel::All`]. Rebuilt when a snapshot is loaded.
+    #[serde(skip)]
+    followers: SharedMap<(Arc<str>, PersonId)>,
+}
+
+impl From<PreferencesByPerson> for Preferences {
+    fn from(by_person: PreferencesByPerson) -> Self {
+        let entries = by_person.iter().flat_map(|(person, all)| follower_keys(*person, all));
+        let followers = entries.map(|key| (key, ())).collect();
+        Self { by_person, followers }
+    }
+}
+
+impl Preferences {
+    fn get(&self, person: &PersonId) -> Option<&Arc<BTreeSet<Preference>>> {
+        self.by_person.get(person)
+    }
+
+    fn insert(&mut self, person: PersonId, all: Arc<BTreeSet<Preference>>) {
+        self.remove(&person);
+        for key in follower_keys(person, &all) {
+            self.followers.insert(key, ());
+        }
+        self.by_person.insert(person, all);
+    }
+
+    pub(super) fn remove(&mut self, person: &PersonId) -> Option<Arc<BTreeSet<Preference>>> {
+        let all = self.by_person.remove(person)?;
+        for key in follower_keys(*person, &all) {
+            self.followers.remove(&key);
+        }
+        Some(all)
+    }
+}
+
+/// Returns the keys that [`Preferences::followers`] has for a person with the preferences `all`.
+fn follower_keys(person: PersonId, all: &BTreeSet<Preference>) -> impl Iterator<Item = (Arc<str>, PersonId)> {
+    all.iter().filter_map(move |preference| match preference {
+        Preference::Notify(name, NotificationLevel::All) => Some((folded(name).into(), person)),
+        _ => None,
+    })
+}
 
 impl Directory {
     fn person_of(&self, user: UserId) -> PersonId {
@@ -27,7 +78,7 @@ impl Directory {
     /// For a signed-in user, these are the account's preferences. If the account has none, the preferences
     /// that the user set as a guest still apply.
     pub fn preferences(&self, user: UserId) -> Option<&BTreeSet<Preference>> {
-        if self.preferences.is_empty() {
+        if self.preferences.by_person.is_empty() {
             return None;
         }
         let found = self.preferences.get(&self.person_of(user));
@@ -41,6 +92,17 @@ impl Directory {
                 .find_map(|user| self.preferences.get(&PersonId::Guest(user)))
         };
         self.preferences.get(&PersonId::Account(account)).or_else(as_guest)
+    }
+
+    /// Returns the followers of a conversation, who have set its notification level to
+    /// [`NotificationLevel::All`], in ascending order from `first`.
+    ///
+    /// A guest in the result may have signed in since. See [`Self::preferences_of_account`].
+    pub fn followers_from(&self, folded_name: &str, first: PersonId) -> impl Iterator<Item = PersonId> {
+        let is_before =
+            move |(name, person): &(Arc<str>, PersonId)| (&**name, *person) < (folded_name, first);
+        let keys = self.preferences.followers.keys_from(is_before);
+        keys.take_while(move |(name, _)| **name == *folded_name).map(|(_, person)| *person)
     }
 
     pub fn has_preference(&self, user: UserId, preference: &Preference) -> bool {
@@ -90,7 +152,7 @@ impl Directory {
     pub(super) fn move_guest_preferences_to_account(&mut self, user: UserId) {
         if let Some(own) = self.preferences.remove(&PersonId::Guest(user))
             && let account @ PersonId::Account(_) = self.person_of(user)
-            && !self.preferences.contains_key(&account)
+            && self.preferences.get(&account).is_none()
         {
             self.preferences.insert(account, own);
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chat_features::Feature;
+use chat_protocol::name::nick_of;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -29,6 +30,10 @@ pub(super) struct PushState {
     subscriptions: SharedMap<Arc<str>, Arc<Vec<PushSubscription>>>,
     /// The device token that each session signed in with, or was issued.
     session_devices: SharedMap<SessionId, TokenHash>,
+    /// Index from the nick with which a subscription was registered to the subscription's account. Both names are
+    /// case-folded. Omits a nick that is the account's name. Rebuilt when a snapshot is loaded.
+    #[serde(skip)]
+    accounts_by_nick: SharedMap<(Arc<str>, Arc<str>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,13 +50,41 @@ pub struct PushSubscription {
     registered_at_ms: u64,
 }
 
+/// Returns the keys that [`PushState::accounts_by_nick`] has for the subscriptions of an account.
+fn nick_keys(
+    account: &Arc<str>,
+    subscriptions: &[PushSubscription],
+) -> impl Iterator<Item = (Arc<str>, Arc<str>)> {
+    let nicks = subscriptions.iter().map(|subscription| folded(nick_of(&subscription.prefix)));
+    nicks.filter(|nick| **nick != **account).map(|nick| (nick.into(), Arc::clone(account)))
+}
+
 impl PushState {
+    pub(super) fn rebuild_index(&mut self) {
+        let keys = self.subscriptions.iter().flat_map(|(account, all)| nick_keys(account, all));
+        self.accounts_by_nick = keys.map(|key| (key, ())).collect();
+    }
+
+    fn set_subscriptions(&mut self, account: Arc<str>, subscriptions: Vec<PushSubscription>) {
+        self.remove_account(&account);
+        for key in nick_keys(&account, &subscriptions) {
+            self.accounts_by_nick.insert(key, ());
+        }
+        if !subscriptions.is_empty() {
+            self.subscriptions.insert(account, subscriptions.into());
+        }
+    }
+
     pub(super) fn remove_account(&mut self, account: &str) {
-        self.subscriptions.remove(account);
+        let Some(subscriptions) = self.subscriptions.remove(account) else { return };
+        for key in nick_keys(&account.into(), &subscriptions) {
+            self.accounts_by_nick.remove(&key);
+        }
     }
 
     pub(super) fn remove_all_devices(&mut self) {
         self.subscriptions = SharedMap::default();
+        self.accounts_by_nick = SharedMap::default();
     }
 
     pub(super) fn remove_device(&mut self, account: &str, token: &TokenHash) {
@@ -63,11 +96,10 @@ impl PushState {
     }
 
     fn remove_subscriptions(&mut self, account: &str, is_removed: impl Fn(&PushSubscription) -> bool) {
-        let Some(subscriptions) = self.subscriptions.get_mut(account) else { return };
-        Arc::make_mut(subscriptions).retain(|subscription| !is_removed(subscription));
-        if subscriptions.is_empty() {
-            self.subscriptions.remove(account);
-        }
+        let Some((account, subscriptions)) = self.subscriptions.get_key_value(account) else { return };
+        let remaining =
+            subscriptions.iter().filter(|subscription| !is_removed(subscription)).cloned().collect();
+        self.set_subscriptions(Arc::clone(account), remaining);
     }
 }
 
@@ -101,6 +133,22 @@ impl Directory {
             }
             None => aging_time_ms.saturating_sub(subscription.registered_at_ms) < LIFETIME_WITHOUT_DEVICE_MS,
         })
+    }
+
+    /// Returns the accounts that a mention of `folded_name` may refer to: the account of that name, and the account of
+    /// the nick's owner. If the nick has no owner, the accounts that registered a subscription with it take its place.
+    ///
+    /// An account can occur twice.
+    pub fn accounts_known_as(&self, folded_name: &str) -> Vec<AccountNumber> {
+        let mut accounts = Vec::from_iter(self.account_number(folded_name));
+        if let Some(owner) = self.nick_owner(folded_name) {
+            accounts.extend(self.named_account_of(owner).map(|account| account.number));
+        } else {
+            let keys = self.accounts.push.accounts_by_nick.keys_from(|(nick, _)| **nick < *folded_name);
+            let subscribers = keys.take_while(|(nick, _)| **nick == *folded_name);
+            accounts.extend(subscribers.filter_map(|(_, account)| self.account_number(account)));
+        }
+        accounts
     }
 
     /// Records the session's device token if `command`, which has just been applied, presented or issued one.
@@ -174,7 +222,7 @@ impl Directory {
             registered_at_ms: self.expiry_time_ms(),
         });
         let account = self.accounts.shared_name(account);
-        self.accounts.push.subscriptions.insert(account, subscriptions.into());
+        self.accounts.push.set_subscriptions(account, subscriptions);
         Ok(())
     }
 

@@ -220,6 +220,8 @@ fn an_account_displaced_by_a_managed_account_is_restored_intact() {
     assert_eq!(refused(team.sign_in(first, SignInProof::Device(token(1)))), Refusal::SignInOutdated);
     expect_event(team.room.close(first));
     assert!(team.room.directory.is_former_user_retained(first.user));
+    let restored = Directory::restore(&team.room.directory.encode_state()).expect("a snapshot restores");
+    assert!(restored.is_former_user_retained(first.user));
     assert_eq!(team.abandoned_channel_count(), 0);
     let managed = team.room.directory.account("olga").expect("an account").id();
 
@@ -233,6 +235,7 @@ fn an_account_displaced_by_a_managed_account_is_restored_intact() {
     team.manage(credentials(1));
     assert_eq!(team.room.directory.account("olga").map(chat_state::directory::Account::id), Some(managed));
     assert!(team.delete(olga(), team.account_deadline(), true));
+    assert!(!team.room.directory.is_former_user_retained(first.user));
     assert!(team.room.directory.account("olga").is_some());
     assert_eq!(team.abandoned_channel_count(), 1);
 }

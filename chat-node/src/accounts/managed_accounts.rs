@@ -61,6 +61,9 @@ pub(crate) struct AccountFiles {
     checksums: Vec<u64>,
     /// The files that cannot be used, by name.
     errors: BTreeMap<String, AccountFileError>,
+    usable_count: u32,
+    /// The length of the longest name among the usable entries.
+    longest_name_bytes: usize,
 }
 
 impl AccountFiles {
@@ -130,7 +133,7 @@ impl AccountsScan {
                 for (entry, error) in files.errors.iter().take(MAX_LISTED_PROBLEMS) {
                     tracing::warn!(entry, problem = error.message(), "a managed account's file is unusable");
                 }
-                tracing::info!(accounts = files.entries.usable().count(), "loaded the managed accounts");
+                tracing::info!(accounts = files.usable_count, "loaded the managed accounts");
             }
         }
     }
@@ -147,34 +150,36 @@ impl AccountsScan {
     pub(crate) fn status(&self, room: &Directory) -> Option<ManagedAccountsStatus> {
         let max_nick_length = usize::from(room.settings().limits.nick_length);
         let mut status = ManagedAccountsStatus::default();
-        let mut add = |entry: &str, problem: Option<String>| {
-            let Some(problem) = problem else {
-                status.usable += 1;
-                return;
-            };
+        let mut add_problem = |entry: &str, problem: String| {
             status.unusable += 1;
             if status.problems.len() < MAX_LISTED_PROBLEMS {
                 status.problems.push(EntryProblem { entry: entry.to_owned(), problem });
             }
         };
+        let mut usable_count = 0;
         match self {
             Self::NoDirectory(_) => return None,
-            Self::Unreadable(error) => add(".", Some(format!("the directory cannot be read: {error}"))),
+            Self::Unreadable(error) => add_problem(".", format!("the directory cannot be read: {error}")),
             Self::Read(files) => {
                 for (name, error) in &files.errors {
-                    add(name, Some(error.message()));
+                    add_problem(name, error.message());
                 }
-                for ManagedEntry { name, .. } in files.entries.usable() {
-                    let is_too_long = name.len() > max_nick_length && !room.is_or_was_managed(name);
-                    let too_long = || {
-                        format!(
-                            "its name has more than {max_nick_length} bytes: raise chat.limits.nickLength"
-                        )
-                    };
-                    add(name, is_too_long.then(too_long));
+                usable_count = files.usable_count;
+                // A worker calls this function every second, so it scans the entries only if it must.
+                if files.longest_name_bytes > max_nick_length {
+                    for ManagedEntry { name, .. } in files.entries.usable() {
+                        if name.len() > max_nick_length && !room.is_or_was_managed(name) {
+                            usable_count -= 1;
+                            let problem = format!(
+                                "its name has more than {max_nick_length} bytes: raise chat.limits.nickLength"
+                            );
+                            add_problem(name, problem);
+                        }
+                    }
                 }
             }
         }
+        status.usable = usable_count;
         status.is_locked_out =
             status.usable == 0 && room.accounts().all(|account| room.is_locked(&account.name));
         Some(status)
@@ -270,7 +275,10 @@ fn build_accounts(
         entries.push(entry);
         checksums.push(file.checksum);
     }
-    AccountFiles { entries: ManagedEntries::from_sorted(entries), checksums, errors }
+    let entries = ManagedEntries::from_sorted(entries);
+    let usable_count = u32::try_from(entries.usable().count()).unwrap_or(u32::MAX);
+    let longest_name_bytes = entries.usable().map(|entry| entry.name.len()).max().unwrap_or_default();
+    AccountFiles { entries, checksums, errors, usable_count, longest_name_bytes }
 }
 
 impl AccountFile {

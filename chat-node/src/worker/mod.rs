@@ -82,10 +82,10 @@ const MAX_EVENTS_PER_ITERATION: usize = 1024;
 const MAX_DELIVERIES_PER_ITERATION: usize = 256;
 /// Maximum time that one event loop iteration spends processing messages from the log.
 const DELIVERY_TIME_BUDGET: Duration = Duration::from_millis(20);
-/// Maximum time that one event loop iteration spends on registering new clients, and separately on replaying
-/// missed messages.
+/// Maximum time that one event loop iteration spends on each of these tasks: calls from other threads,
+/// registering new clients, and replaying missed messages.
 ///
-/// Both tasks are limited because they add latency for clients that are already connected.
+/// These tasks are limited because they add latency for clients that are already connected.
 const LOW_PRIORITY_TIME_BUDGET: Duration = Duration::from_millis(5);
 const TICK_MS: u64 = 100;
 /// Delay before retrying an append that the log rejected as overloaded.
@@ -378,7 +378,14 @@ impl WorkerThread {
                 WorkerCommand::ProposeFileCommand(request) => {
                     self.file_requests.propose(&mut self.core, request);
                 }
-                WorkerCommand::Call(call) => call.0(&mut self.core, now),
+                WorkerCommand::Call(call) => {
+                    call.0(&mut self.core, now);
+                    // The caller may send its next call at once, which would keep the worker in this loop.
+                    if self.iteration_started_at.elapsed() > LOW_PRIORITY_TIME_BUDGET {
+                        self.inbox.worker_waker.notify();
+                        break;
+                    }
+                }
                 WorkerCommand::Stop => {
                     self.stop(now);
                     return LoopControl::Stop;

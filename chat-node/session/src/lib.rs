@@ -76,7 +76,10 @@ pub use log::{
     consistent_cut::{InconsistentSnapshot, find_consistent_cut},
     reorder_buffer::ReorderBuffer,
 };
-pub use push::feed::{PushBatch, PushCandidate, PushMessage, PushRecipient};
+pub use push::{
+    feed::{PushBatch, PushCandidate, PushMessage},
+    recipients::{PushAddressees, PushRecipient, RecipientPiece, RecipientScan, ScanStage},
+};
 pub use rate_limits::accept_queue::AcceptQueue;
 pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use room::{

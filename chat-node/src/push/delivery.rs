@@ -8,13 +8,13 @@ use std::{
 use chat_log::{clock::Clock, log::RejectReason};
 use chat_state::command::PushCommand;
 use tokio::{
-    sync::{Semaphore, watch},
-    time::{Instant, sleep, sleep_until},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
+    time::{Instant, timeout_at},
 };
 
 use super::{
     client::{PushClient, SendError},
-    queue::{Enqueued, Notification, Queues, SubscriptionId},
+    queue::{Attempt, Enqueued, Notification, Queues, SubscriptionId},
     stats::PushResult,
 };
 use crate::{admin::shared_state::SharedState, startup::node::random_number};
@@ -37,111 +37,124 @@ pub(super) struct PushService {
     shared_state: Arc<SharedState>,
     client: ClientWatch,
     queues: Mutex<Queues>,
-    request_slots: Semaphore,
+    /// Signalled after a change to `queues` that may have scheduled an attempt.
+    schedule_changed: Notify,
     warned_at: Mutex<Option<Instant>>,
 }
 
 impl PushService {
-    pub(super) fn new(name: &str, shared_state: Arc<SharedState>, client: ClientWatch) -> Arc<Self> {
-        Arc::new(Self {
+    /// Creates a service, and spawns the task that sends its notifications.
+    pub(super) fn start(name: &str, shared_state: Arc<SharedState>, client: ClientWatch) -> Arc<Self> {
+        let service = Arc::new(Self {
             name: name.to_owned(),
             shared_state,
             client,
             queues: Mutex::default(),
-            request_slots: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            schedule_changed: Notify::new(),
             warned_at: Mutex::default(),
-        })
+        });
+        tokio::spawn(Arc::clone(&service).run());
+        service
     }
 
-    pub(super) fn enqueue(self: &Arc<Self>, subscription: SubscriptionId, notification: Notification) {
-        let enqueued = self.queues().push(&subscription, notification);
-        match enqueued {
-            Enqueued::InNewQueue => _ = tokio::spawn(Arc::clone(self).empty_queue(subscription)),
-            Enqueued::Appended => {}
-            Enqueued::DisplacedAnother => self.shared_state.push_stats.record(PushResult::QueueFull),
+    pub(super) fn enqueue(&self, subscription: SubscriptionId, notification: Notification) {
+        if self.queues().push(subscription, notification) == Enqueued::DisplacedAnother {
+            self.shared_state.push_stats.record(PushResult::QueueFull);
+        }
+        self.schedule_changed.notify_one();
+    }
+
+    /// Spawns a task for each attempt. A notification that is not being sent has no task, because a broadcast can
+    /// queue one for every subscription of the room.
+    async fn run(self: Arc<Self>) {
+        let request_slots = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
+        while let Ok(slot) = Arc::clone(&request_slots).acquire_owned().await {
+            let attempt = self.next_attempt().await;
+            tokio::spawn(Arc::clone(&self).deliver(attempt, slot));
         }
     }
 
-    async fn empty_queue(self: Arc<Self>, subscription: SubscriptionId) {
-        // The retry delay carries over to the next notification, and is reset only after a successful push.
-        let mut retry_delay = FIRST_RETRY_DELAY;
-        let mut is_gone = false;
+    async fn next_attempt(&self) -> Attempt {
         loop {
-            let Some(notification) = self.queues().pop(&subscription) else { return };
-            let result = if is_gone {
-                PushResult::Cancelled
-            } else {
-                self.deliver(&subscription, &notification, &mut retry_delay).await
-            };
-            self.shared_state.push_stats.record(result);
-            match result {
-                PushResult::Sent => retry_delay = FIRST_RETRY_DELAY,
-                PushResult::Gone => {
-                    is_gone = true;
-                    let SubscriptionId { account, endpoint } = subscription.clone();
-                    let command = PushCommand::Unsubscribe { account, endpoint };
-                    self.shared_state
-                        .worker_pool
-                        .call(|worker, _| worker.propose_push_command(command))
-                        .await;
-                }
-                _ => {}
+            if let Some(attempt) = self.queues().start_attempt(Instant::now()) {
+                return attempt;
+            }
+            let next_attempt_at = self.queues().next_attempt_at();
+            match next_attempt_at {
+                Some(at) => _ = timeout_at(at, self.schedule_changed.notified()).await,
+                None => self.schedule_changed.notified().await,
             }
         }
     }
 
-    /// Sends a notification, and retries after temporary failures until it is too old.
-    async fn deliver(
-        &self,
-        subscription: &SubscriptionId,
-        notification: &Notification,
-        retry_delay: &mut Duration,
-    ) -> PushResult {
-        sleep_until(notification.due_at).await;
-        while notification.due_at.elapsed() < MAX_AGE {
-            let retry_after = match self.attempt(subscription, notification).await {
-                None => return PushResult::Cancelled,
-                Some(Ok(())) => return PushResult::Sent,
-                Some(Err(SendError::Gone)) => return PushResult::Gone,
-                Some(Err(SendError::Blocked(cause))) => {
-                    self.warn(&cause);
-                    return PushResult::Blocked;
-                }
-                Some(Err(SendError::Rejected(cause))) => {
-                    self.warn(&cause);
-                    return PushResult::Failed;
-                }
-                Some(Err(SendError::Temporary { cause, retry_after })) => {
-                    self.warn(&cause);
-                    retry_after.unwrap_or_default()
-                }
-            };
-            self.shared_state.push_stats.retries.fetch_add(1, Ordering::Relaxed);
-            let jitter = *retry_delay * (random_number() % 25) as u32 / 100;
-            sleep(retry_after.clamp(*retry_delay, MAX_AGE) + jitter).await;
-            *retry_delay = (*retry_delay * 2).min(MAX_RETRY_DELAY);
+    /// Makes an attempt unless its notification is too old, and reports the outcome to the queues.
+    async fn deliver(self: Arc<Self>, attempt: Attempt, _slot: OwnedSemaphorePermit) {
+        if attempt.scheduled_at - attempt.notification.due_at >= MAX_AGE {
+            return self.complete(attempt, PushResult::Failed);
         }
-        PushResult::Failed
+        match self.send(&attempt.subscription, &attempt.notification).await {
+            None => self.complete(attempt, PushResult::Cancelled),
+            Some(Ok(())) => self.complete(Attempt { retry_count: 0, ..attempt }, PushResult::Sent),
+            Some(Err(SendError::Gone)) => self.unsubscribe(&attempt).await,
+            Some(Err(SendError::Blocked(cause))) => {
+                self.warn(&cause);
+                self.complete(attempt, PushResult::Blocked);
+            }
+            Some(Err(SendError::Rejected(cause))) => {
+                self.warn(&cause);
+                self.complete(attempt, PushResult::Failed);
+            }
+            Some(Err(SendError::Temporary { cause, retry_after })) => {
+                self.warn(&cause);
+                self.retry(attempt, retry_after.unwrap_or_default());
+            }
+        }
     }
 
-    /// Makes one attempt. Returns `None` if the notification is no longer wanted or allowed.
-    async fn attempt(
+    fn complete(&self, attempt: Attempt, result: PushResult) {
+        self.shared_state.push_stats.record(result);
+        self.queues().complete(attempt, Instant::now());
+        self.schedule_changed.notify_one();
+    }
+
+    fn retry(&self, attempt: Attempt, retry_after: Duration) {
+        self.shared_state.push_stats.retries.fetch_add(1, Ordering::Relaxed);
+        let backoff =
+            FIRST_RETRY_DELAY.saturating_mul(2_u32.saturating_pow(attempt.retry_count)).min(MAX_RETRY_DELAY);
+        let jitter = backoff * (random_number() % 25) as u32 / 100;
+        self.queues().retry(attempt, Instant::now(), retry_after.clamp(backoff, MAX_AGE) + jitter);
+        self.schedule_changed.notify_one();
+    }
+
+    /// Ends a subscription that the push service no longer knows, and cancels its waiting notifications.
+    async fn unsubscribe(&self, attempt: &Attempt) {
+        self.shared_state.push_stats.record(PushResult::Gone);
+        let SubscriptionId { account, target } = &attempt.subscription;
+        let command = PushCommand::Unsubscribe { account: *account, endpoint: target.endpoint.clone() };
+        self.shared_state.worker_pool.call(|worker, _| worker.propose_push_command(command)).await;
+        let waiting_count = self.queues().remove(attempt);
+        for _ in 0..waiting_count {
+            self.shared_state.push_stats.record(PushResult::Cancelled);
+        }
+    }
+
+    /// Sends a notification once. Returns `None` if the notification is no longer wanted or allowed.
+    async fn send(
         &self,
         subscription: &SubscriptionId,
         notification: &Notification,
     ) -> Option<Result<(), SendError>> {
-        let _slot = self.request_slots.acquire().await.ok()?;
         // A node that is cut off from the log would miss the read markers, bans and deletions that cancel a push.
         if let Some(reason @ (RejectReason::NoQuorum | RejectReason::StoreUnreachable)) =
             self.shared_state.log.status().read_only
         {
             return Some(Err(SendError::Temporary { cause: reason.to_string(), retry_after: None }));
         }
-        let SubscriptionId { account, endpoint } = subscription.clone();
+        let SubscriptionId { account, target } = subscription.clone();
         let (message, unread_at_ms) = (Arc::clone(&notification.message), notification.unread_at_ms);
         let workers = &self.shared_state.worker_pool;
         let target = workers
-            .call(move |worker, _| worker.authorize_push(account, &endpoint, &message, unread_at_ms))
+            .call(move |worker, _| worker.authorize_push(account, &target.endpoint, &message, unread_at_ms))
             .await??;
         let client = self.client.borrow().clone()?;
         Some(client.send(&target, &notification.payload, self.shared_state.clock.now_ms()).await)

@@ -1,17 +1,17 @@
 //! The main loop of the push thread: reads new messages while this node is the leader, and queues their notifications.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     fs,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use chat_log::clock::Clock;
-use chat_session::{PushCandidate, PushMessage, Worker};
+use chat_session::{PushCandidate, PushMessage, PushRecipient, RecipientScan, ScanStage, Worker};
 use chat_state::{
     channels::{ChannelShard, history::Query},
-    command::{Message, PushCommand, VapidKey},
+    command::{PushCommand, VapidKey},
     ids::{PersonId, Position, ShardId},
 };
 use contract::push::Push;
@@ -21,8 +21,8 @@ use super::{
     checkpoint::{CheckpointHold, Progress},
     client::{ClientSettings, PushClient},
     delivery::{MAX_AGE, PushService},
-    payload,
-    queue::{Notification, SubscriptionId},
+    fanout::{DeferredFanout, DeferredFanouts, Fanout},
+    queue::{Priority, SubscriptionId},
     rule::RecentMessages,
     stats::PushResult,
     vapid,
@@ -32,9 +32,8 @@ use crate::admin::shared_state::SharedState;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval at which `push.caFile` is read again, so that a renewed certificate needs no restart.
 const CA_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay of the pushes to an account that has a connected client. If the user is reading the conversation, the read
-/// marker arrives within this time and cancels the push. The web client sends markers every 3 seconds.
-const READ_MARKER_DELAY: Duration = Duration::from_secs(5);
+/// Pause after each piece of a deferred message's recipients, which leaves the worker time for its clients.
+const DEFERRED_PIECE_PAUSE: Duration = Duration::from_millis(2);
 
 /// The push configuration and state that each poll reads from a worker.
 struct RoomView {
@@ -70,6 +69,7 @@ struct Dispatcher {
     settings_loaded_at: Instant,
     services: BTreeMap<String, Arc<PushService>>,
     recent_messages: RecentMessages,
+    deferred: DeferredFanouts,
 }
 
 /// Runs the main loop. Returns `None` if a poll finds that the workers have stopped.
@@ -80,6 +80,7 @@ pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
         settings_loaded_at: Instant::now(),
         services: BTreeMap::new(),
         recent_messages: RecentMessages::default(),
+        deferred: DeferredFanouts::default(),
     };
     let mut configs = shared_state.config.subscribe();
     let mut progress = None;
@@ -102,7 +103,11 @@ pub(super) async fn run(shared_state: Arc<SharedState>) -> Option<()> {
                 dispatcher.catch_up(&view, progress).await?;
             }
         }
-        time::sleep(POLL_INTERVAL).await;
+        let next_poll_at = time::Instant::now() + POLL_INTERVAL;
+        while !dispatcher.deferred.is_empty() && time::Instant::now() < next_poll_at {
+            dispatcher.continue_deferred().await?;
+        }
+        time::sleep_until(next_poll_at).await;
     }
 }
 
@@ -132,10 +137,14 @@ impl Dispatcher {
         self.shared_state.worker_pool.call(|worker, _| worker.propose_push_command(command)).await
     }
 
-    /// Queues the notifications for all messages up to the positions in `view`.
+    /// Queues the notifications for all messages up to the positions in `view`, except for the long lists of
+    /// recipients, which are deferred.
     async fn catch_up(&mut self, view: &RoomView, progress: &mut Progress) -> Option<()> {
         for (index, (shard, latest)) in (1..).map(ShardId).zip(&view.positions).enumerate() {
             while progress.position(index) < *latest {
+                while self.deferred.is_full() {
+                    self.continue_deferred().await?;
+                }
                 let position = progress.position(index);
                 let batch = self
                     .shared_state
@@ -147,13 +156,8 @@ impl Dispatcher {
                     .skipped_events
                     .fetch_add(batch.skipped_events, Ordering::Relaxed);
                 let hold = CheckpointHold::default();
-                let mut has_notifications = false;
-                for candidate in batch.candidates {
-                    has_notifications |= self.dispatch(candidate, &view.config, &hold).await;
-                    // Yield to the delivery tasks, which run on the same thread.
-                    task::yield_now().await;
-                }
-                progress.advance(index, batch.position, has_notifications.then_some(&hold), Instant::now());
+                let has_pending_work = self.dispatch(batch.candidates, &hold).await?;
+                progress.advance(index, batch.position, has_pending_work.then_some(&hold), Instant::now());
             }
         }
         match progress.next_checkpoint(&view.checkpoint, Instant::now()) {
@@ -162,44 +166,93 @@ impl Dispatcher {
         }
     }
 
-    /// Queues the notifications for one message, and returns whether there are any.
-    async fn dispatch(&mut self, candidate: PushCandidate, config: &Push, hold: &CheckpointHold) -> bool {
-        let PushCandidate { message, parent_query, recipients } = candidate;
-        if Duration::from_millis(self.shared_state.clock.now_ms().saturating_sub(message.time_ms)) > MAX_AGE {
-            self.shared_state.push_stats.skipped_events.fetch_add(1, Ordering::Relaxed);
-            return false;
+    /// Queues the notifications for a batch of messages, in order. Returns whether any notification was queued or any
+    /// message was deferred.
+    async fn dispatch(&mut self, candidates: Vec<PushCandidate>, hold: &CheckpointHold) -> Option<bool> {
+        let mut fanouts = VecDeque::new();
+        let mut scans = VecDeque::new();
+        for PushCandidate { message, parent_query } in candidates {
+            if self.is_expired(&message) {
+                self.count_skipped_message();
+                continue;
+            }
+            let parent_author = self.author_of(parent_query).await;
+            let facts = self.recent_messages.analyze(message, parent_author);
+            scans.push_back(RecipientScan::new(&facts.message, facts.addressees()));
+            fanouts.push_back(Fanout::new(facts, hold.clone()));
         }
-        let facts = self.recent_messages.analyze(&message, self.author_of(parent_query).await, &recipients);
-        let notified: Vec<_> = recipients
-            .iter()
-            .filter_map(|recipient| Some((recipient, facts.notifies_at(recipient)?)))
-            .collect();
-        if notified.is_empty() {
-            return false;
+        let mut has_pending_work = false;
+        while !scans.is_empty() {
+            let workers = &self.shared_state.worker_pool;
+            let piece;
+            (piece, scans) =
+                workers.call(move |worker, _| (worker.read_push_recipients(&mut scans), scans)).await?;
+            for recipients in piece.recipients {
+                has_pending_work |= self.notify(&fanouts[0], &recipients, Priority::Normal);
+                // Yield to the delivery tasks, which run on the same thread.
+                task::yield_now().await;
+                let stage = scans[0].stage();
+                if matches!(stage, ScanStage::Individuals | ScanStage::ShortList) {
+                    break;
+                }
+                let (fanout, scan) =
+                    fanouts.pop_front().zip(scans.pop_front()).expect("the recipients belong to a scan");
+                if stage == ScanStage::LongList {
+                    has_pending_work = true;
+                    if self.deferred.push_back(DeferredFanout { fanout, scan }).is_some() {
+                        self.count_skipped_message();
+                    }
+                }
+            }
         }
-        let payload = payload::encode(&message, facts.original);
-        // Drop the text to save memory in the queues. The payload already contains a truncated copy.
-        let content = Arc::new(Message { text: String::new(), ..Message::clone(&message.content) });
-        let message = Arc::new(PushMessage { content, ..message });
-        for (recipient, unread_at_ms) in notified {
-            let notification = Notification {
-                message: Arc::clone(&message),
-                payload: Arc::clone(&payload),
-                unread_at_ms,
-                due_at: time::Instant::now()
-                    + if recipient.is_connected { READ_MARKER_DELAY } else { Duration::ZERO },
-                _hold: hold.clone(),
-            };
+        Some(has_pending_work)
+    }
+
+    /// Queues the notifications for the next piece of a deferred message's recipients.
+    async fn continue_deferred(&mut self) -> Option<()> {
+        let Some(DeferredFanout { fanout, mut scan }) = self.deferred.pop_front() else { return Some(()) };
+        if self.is_expired(&fanout.facts.message) {
+            self.count_skipped_message();
+            return Some(());
+        }
+        let workers = &self.shared_state.worker_pool;
+        let (piece, scan) =
+            workers.call(move |worker, _| (worker.read_push_recipients([&mut scan]), scan)).await?;
+        for recipients in piece.recipients {
+            self.notify(&fanout, &recipients, Priority::Bulk);
+        }
+        if scan.stage() != ScanStage::Finished {
+            self.deferred.put_back(DeferredFanout { fanout, scan });
+        }
+        time::sleep(DEFERRED_PIECE_PAUSE).await;
+        Some(())
+    }
+
+    /// Queues a message's notifications for `recipients`, and returns whether there are any.
+    fn notify(&mut self, fanout: &Fanout, recipients: &[PushRecipient], priority: Priority) -> bool {
+        let Some(client) = self.client.borrow().clone() else { return false };
+        self.recent_messages.record_recipients(&fanout.facts, recipients);
+        let mut has_notifications = false;
+        for recipient in recipients {
+            let Some(notification) = fanout.notification(recipient, priority) else { continue };
+            has_notifications = true;
             for target in &recipient.targets {
-                let subscription =
-                    SubscriptionId { account: recipient.account, endpoint: target.endpoint.clone() };
-                match config.service_of(&target.endpoint) {
+                let subscription = SubscriptionId { account: recipient.account, target: Arc::clone(target) };
+                match client.settings.config.service_of(&target.endpoint) {
                     Ok(name) => self.service(name).enqueue(subscription, notification.clone()),
                     Err(_) => self.shared_state.push_stats.record(PushResult::Blocked),
                 }
             }
         }
-        true
+        has_notifications
+    }
+
+    fn is_expired(&self, message: &PushMessage) -> bool {
+        Duration::from_millis(self.shared_state.clock.now_ms().saturating_sub(message.time_ms)) > MAX_AGE
+    }
+
+    fn count_skipped_message(&self) {
+        self.shared_state.push_stats.skipped_events.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the author of the message that `query` selects, or `None` if that message cannot be read.
@@ -216,7 +269,7 @@ impl Dispatcher {
     }
 
     fn service(&mut self, name: &str) -> &Arc<PushService> {
-        let create = || PushService::new(name, Arc::clone(&self.shared_state), self.client.subscribe());
+        let create = || PushService::start(name, Arc::clone(&self.shared_state), self.client.subscribe());
         self.services.entry(name.to_owned()).or_insert_with(create)
     }
 }

@@ -3,7 +3,8 @@
 //! The room's leader sends all pushes, on a thread of its own:
 //!
 //! 1. `dispatcher.rs` polls a worker for new messages, and `checkpoint.rs` tracks where the next leader must continue.
-//! 2. `rule/mod.rs` decides whom a message notifies, with `mentions/mod.rs` for its text.
+//! 2. `rule/mod.rs` decides whom a message notifies, with `mentions/mod.rs` for its text. `fanout.rs` creates the
+//!    notifications, and holds the messages with many recipients while the worker finds those piece by piece.
 //! 3. `queue.rs` holds the notifications of each subscription, and `delivery.rs` sends and retries them.
 //! 4. `payload.rs` writes the IRC line, `encryption.rs` encrypts it, `vapid.rs` signs the request, and `client.rs`
 //!    posts it.
@@ -15,6 +16,7 @@ mod client;
 mod delivery;
 mod dispatcher;
 mod encryption;
+mod fanout;
 pub(crate) mod mentions;
 mod payload;
 mod queue;

@@ -38,7 +38,8 @@ impl PushResult {
 pub(crate) struct PushStats {
     results: [AtomicU64; PushResult::ALL.len()],
     pub(crate) retries: AtomicU64,
-    /// Number of events that were too old, or had left the replay buffer, before they were checked for notifications.
+    /// Number of events that were too old, had left the replay buffer, or were displaced by a flood, before they were
+    /// checked for all of their notifications.
     pub(crate) skipped_events: AtomicU64,
 }
 

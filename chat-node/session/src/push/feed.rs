@@ -1,11 +1,8 @@
-//! Provides the thread that sends push notifications with new messages and their possible recipients.
+//! Provides the thread that sends push notifications with new messages.
 //!
 //! The messages come from the shards' replay buffers, so the code that delivers messages to clients is not involved.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use chat_protocol::{
     MsgId, Tags, casemap,
@@ -14,17 +11,19 @@ use chat_protocol::{
 };
 use chat_state::{
     channels::history::{ConversationKey, PageRange, Query},
-    command::{Message, MessageKind, NotificationLevel, Preference, PushTarget, Target},
+    command::{Message, MessageKind, NotificationLevel, Preference, Target},
     event::{Event, EventKind},
     ids::{AccountNumber, PersonId, Position, ShardId},
+    replay_buffer::accounts_of,
 };
 use contract::config::ChatLimits;
 
 use crate::{commands::invite::INVITE_TAG, lines::statusmsg_prefix, room::RoomView};
 
-/// Soft limit on the total number of events and accounts examined for one batch. Building a batch blocks the worker.
-/// A batch can exceed the limit, because all accounts of a channel are examined together.
-const MAX_BATCH_WORK: usize = 1_000;
+/// Maximum number of events that one batch examines. Building a batch blocks the worker.
+const MAX_BATCH_EVENTS: usize = 1_000;
+/// Soft limit on the total text of a batch's messages, whose words the push thread holds in memory together.
+const MAX_BATCH_TEXT_BYTES: usize = 128 << 10;
 
 /// A text message that may cause push notifications.
 #[derive(Clone, Debug)]
@@ -106,26 +105,11 @@ impl PushMessage {
     }
 }
 
-/// An account that takes part in a conversation and has push subscriptions.
-#[derive(Debug)]
-pub struct PushRecipient {
-    pub account: AccountNumber,
-    /// The case-folded account name and nicks by which a message can mention the account.
-    pub names: Vec<String>,
-    pub preferences: Option<Arc<BTreeSet<Preference>>>,
-    /// Whether the account has a connected client. If so, the user may already be reading the conversation.
-    pub is_connected: bool,
-    /// Whether the account is connected and not away, so that `@here` addresses it.
-    pub is_active: bool,
-    pub targets: Vec<Arc<PushTarget>>,
-}
-
-/// A new message, and the data needed to decide which accounts to notify.
+/// A new message whose conversation may have accounts with push subscriptions.
 pub struct PushCandidate {
     pub message: PushMessage,
     /// The history query that fetches the parent message, if this message is a reply.
     pub parent_query: Option<Query>,
-    pub recipients: Arc<[PushRecipient]>,
 }
 
 /// The result of [`crate::Worker::read_push_batch`].
@@ -144,26 +128,18 @@ pub(crate) fn read_push_batch(room: &RoomView, shard: ShardId, position: Positio
         return batch;
     }
     batch.skipped_events = replica.replay_buffer().oldest().0.saturating_sub(position.0 + 1);
-    let mut recipients_by_conversation: BTreeMap<_, Arc<[_]>> = BTreeMap::new();
-    let mut account_count = 0;
+    let mut text_bytes = 0;
     for (event_count, event) in replica.replay_buffer().after(position).enumerate() {
-        if event_count + account_count >= MAX_BATCH_WORK {
+        if event_count >= MAX_BATCH_EVENTS || text_bytes >= MAX_BATCH_TEXT_BYTES {
             batch.position = Position(event.position.0 - 1);
             break;
         }
-        let Some(message) = push_message(room, shard, event) else { continue };
-        let recipients = recipients_by_conversation.entry(message.conversation).or_insert_with(|| {
-            let accounts = accounts_in_conversation(room, &message);
-            account_count += accounts.len();
-            accounts.into_iter().filter_map(|account| push_recipient(room, account)).collect()
-        });
-        if !recipients.is_empty() {
+        if let Some(message) = push_message(room, shard, event)
+            && may_have_recipients(room, &message)
+        {
+            text_bytes += message.content.text.len();
             let parent_query = parent_query(room, &message);
-            batch.candidates.push(PushCandidate {
-                message,
-                parent_query,
-                recipients: Arc::clone(recipients),
-            });
+            batch.candidates.push(PushCandidate { message, parent_query });
         }
     }
     batch
@@ -188,46 +164,16 @@ fn push_message(room: &RoomView, shard: ShardId, event: &Event) -> Option<PushMe
     })
 }
 
-fn accounts_in_conversation(room: &RoomView, message: &PushMessage) -> Vec<AccountNumber> {
+fn may_have_recipients(room: &RoomView, message: &PushMessage) -> bool {
     match message.target {
         Target::Channel { channel, .. } => {
-            room.replicas.shard(channel.shard).accounts_of_channel(channel).collect()
+            let shard = room.replicas.shard(channel.shard);
+            shard.accounts_of_channel_from(channel, AccountNumber(0)).next().is_some()
         }
-        Target::User { .. } => chat_state::replay_buffer::accounts_of(&message.content).collect(),
+        Target::User { .. } => accounts_of(&message.content)
+            .filter_map(|number| room.replicas.directory().account_by_number(number))
+            .any(|account| room.push_subscriptions(&account.name).next().is_some()),
     }
-}
-
-fn push_recipient(room: &RoomView, account: AccountNumber) -> Option<PushRecipient> {
-    let directory = room.replicas.directory();
-    let name = &*directory.account_by_number(account)?.name;
-    let targets: Vec<_> =
-        room.push_subscriptions(name).map(|subscription| Arc::clone(&subscription.target)).collect();
-    if targets.is_empty() {
-        return None;
-    }
-    let mut recipient = PushRecipient {
-        account,
-        names: vec![casemap::fold(name).into()],
-        preferences: directory.preferences_of_account(account).cloned(),
-        is_connected: false,
-        is_active: false,
-        targets,
-    };
-    for id in directory.users_by_account_number(account) {
-        let Some(user) = directory.user(id) else { continue };
-        recipient.names.push(casemap::fold(&user.nick).into());
-        let is_connected = room.replicas.is_connected(id);
-        recipient.is_connected |= is_connected;
-        recipient.is_active |= is_connected && user.away.is_none();
-    }
-    if !recipient.is_connected {
-        let last_nicks =
-            room.push_subscriptions(name).map(|subscription| casemap::fold(nick_of(&subscription.prefix)));
-        recipient
-            .names
-            .extend(last_nicks.filter(|nick| directory.nick_owner(nick).is_none()).map(String::from));
-    }
-    Some(recipient)
 }
 
 fn parent_query(room: &RoomView, message: &PushMessage) -> Option<Query> {

@@ -2,6 +2,7 @@
 //! thread.
 
 pub(crate) mod feed;
+pub(crate) mod recipients;
 
 use std::sync::Arc;
 

@@ -15,6 +15,7 @@ use crate::{
         authorize_push,
         feed::{PushBatch, PushMessage, read_push_batch},
         propose_push_command,
+        recipients::{RecipientPiece, RecipientScan, read_push_recipients},
     },
     sign_in::http::{HttpAuthError, HttpCredentials},
     types::Now,
@@ -78,9 +79,17 @@ impl Worker {
         propose_push_command(&self.room, &mut self.clients.proposals, command);
     }
 
-    /// Returns the next messages after `position` in a channel shard, omitting those without recipients.
+    /// Returns the next messages after `position` in a channel shard, omitting some that cannot have recipients.
     pub fn read_push_batch(&self, shard: ShardId, position: Position) -> PushBatch {
         read_push_batch(&self.room, shard, position)
+    }
+
+    /// Advances `scans` in order by a bounded amount of work, and returns the recipients that they have found.
+    pub fn read_push_recipients<'a>(
+        &self,
+        scans: impl IntoIterator<Item = &'a mut RecipientScan>,
+    ) -> RecipientPiece {
+        read_push_recipients(&self.room, scans)
     }
 
     /// Checks whether a notification may be sent to `endpoint` now, and returns the subscription's current keys if so.

@@ -10,6 +10,7 @@ mod large_channels;
 mod low_memory;
 mod managed_accounts;
 mod outages;
+mod push;
 mod rate_limits;
 mod released;
 mod rights;

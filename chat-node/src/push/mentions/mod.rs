@@ -47,6 +47,11 @@ impl Mentions {
     pub(crate) fn has_name(&self, folded_name: &str) -> bool {
         self.words.contains(folded_name)
     }
+
+    /// Returns the words for which [`Self::has_name`] is true.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.words.iter().map(String::as_str)
+    }
 }
 
 struct Word<'a> {

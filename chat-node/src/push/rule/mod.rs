@@ -2,12 +2,13 @@
 //! Both are tested with `web/tests/notification-cases.json`.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeSet, HashMap, VecDeque},
-    sync::Arc,
+    rc::Rc,
 };
 
 use chat_protocol::{MsgId, UnixMillis};
-use chat_session::{PushMessage, PushRecipient};
+use chat_session::{PushAddressees, PushMessage, PushRecipient};
 use chat_state::{
     channels::{NO_BROADCAST_TAG, history::ConversationKey},
     command::{MessageKind, NotificationLevel},
@@ -25,46 +26,55 @@ const MAX_RECENT_MESSAGES: usize = 10_000;
 /// Limit on the total number of addressed accounts in the remembered messages.
 const MAX_RECENT_ADDRESSEES: usize = 100_000;
 
-/// One version of a message: the original or an edit.
+/// Whom a message addresses besides individual accounts, from the fewest accounts to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Broadcast {
+    None,
+    Here,
+    Channel,
+}
+
+/// One version of a message: the original or an edit. Its sets grow as its recipients are recorded.
 struct Version {
     author: PersonId,
     conversation: ConversationKey,
     time_ms: u64,
     /// The recipients whose name the text mentions.
-    mentioned: BTreeSet<AccountNumber>,
+    mentioned: RefCell<BTreeSet<AccountNumber>>,
     /// Whether the text mentions `@channel` and the message is allowed to broadcast.
     addresses_channel: bool,
-    /// The recipients who were active when this version was processed. `None` unless the text mentions `@here` and
-    /// the message is allowed to broadcast.
-    active_for_here: Option<BTreeSet<AccountNumber>>,
+    /// The recipients who were active when they were recorded. `None` unless the text mentions `@here` and the message
+    /// is allowed to broadcast.
+    active_for_here: Option<RefCell<BTreeSet<AccountNumber>>>,
 }
 
 impl Version {
-    fn new(message: &PushMessage, recipients: &[PushRecipient]) -> Self {
-        let mentions = Mentions::find(&message.content.text);
+    fn new(message: &PushMessage, mentions: &Mentions) -> Self {
         let can_broadcast = message.channel_name.is_some() && message.tag(NO_BROADCAST_TAG).is_none();
-        let accounts_where = |condition: &dyn Fn(&PushRecipient) -> bool| {
-            recipients
-                .iter()
-                .filter(|recipient| condition(recipient))
-                .map(|recipient| recipient.account)
-                .collect()
-        };
         Self {
             author: message.author,
             conversation: message.conversation,
             time_ms: message.time_ms,
-            mentioned: accounts_where(&|recipient| {
-                recipient.names.iter().any(|name| mentions.has_name(name))
-            }),
+            mentioned: RefCell::default(),
             addresses_channel: can_broadcast && mentions.channel,
-            active_for_here: (can_broadcast && mentions.here)
-                .then(|| accounts_where(&|recipient| recipient.is_active)),
+            active_for_here: (can_broadcast && mentions.here).then(RefCell::default),
+        }
+    }
+
+    fn record(&self, recipient: &PushRecipient, mentions: &Mentions) {
+        if recipient.names.iter().any(|name| mentions.has_name(name)) {
+            self.mentioned.borrow_mut().insert(recipient.account);
+        }
+        if recipient.is_active
+            && let Some(active) = &self.active_for_here
+        {
+            active.borrow_mut().insert(recipient.account);
         }
     }
 
     fn addressee_count(&self) -> usize {
-        self.mentioned.len() + self.active_for_here.as_ref().map_or(0, BTreeSet::len)
+        self.mentioned.borrow().len()
+            + self.active_for_here.as_ref().map_or(0, |active| active.borrow().len())
     }
 }
 
@@ -72,7 +82,7 @@ impl Version {
 /// history, so only this cache shows whether the edit adds a mention.
 #[derive(Default)]
 pub(super) struct RecentMessages {
-    versions: HashMap<MsgId, Arc<Version>>,
+    versions: HashMap<MsgId, Rc<Version>>,
     oldest_first: VecDeque<MsgId>,
     addressee_count: usize,
 }
@@ -80,12 +90,7 @@ pub(super) struct RecentMessages {
 impl RecentMessages {
     /// Analyzes a new message and caches the result. If the message is a reply, `parent_author` is the author of its
     /// parent.
-    pub(super) fn analyze<'a>(
-        &mut self,
-        message: &'a PushMessage,
-        parent_author: Option<PersonId>,
-        recipients: &[PushRecipient],
-    ) -> MessageFacts<'a> {
+    pub(super) fn analyze(&mut self, message: PushMessage, parent_author: Option<PersonId>) -> MessageFacts {
         let replaces = message.tag(REPLACES_TAG).unwrap_or_default();
         let mut replaced: Vec<MsgId> = replaces.split(',').filter_map(|msgid| msgid.parse().ok()).collect();
         let mut versions: Vec<_> =
@@ -103,27 +108,46 @@ impl RecentMessages {
         let original_time = original
             .and_then(|msgid| self.versions.get(&msgid).map(|known| known.time_ms).or_else(claimed_time));
 
-        let current = Arc::new(Version::new(message, recipients));
-        self.remember(message.msgid, Arc::clone(&current));
-        versions.push(current);
+        let mentions = Mentions::find(&message.content.text);
+        let current = Rc::new(Version::new(&message, &mentions));
+        self.remember(message.msgid, Rc::clone(&current));
         MessageFacts {
-            message,
             original,
             written_at_ms: original_time.unwrap_or(message.time_ms).min(message.time_ms),
             parent_author,
             is_invitation: message.invited_channel().is_some(),
-            versions,
+            message,
+            mentions,
+            earlier: versions,
+            current,
         }
     }
 
-    fn remember(&mut self, msgid: MsgId, version: Arc<Version>) {
+    /// Records which of `recipients` a message addresses. Call this before passing them to
+    /// [`MessageFacts::notifies_at`].
+    pub(super) fn record_recipients(&mut self, facts: &MessageFacts, recipients: &[PushRecipient]) {
+        let version = &facts.current;
+        let count_before = version.addressee_count();
+        for recipient in recipients {
+            version.record(recipient, &facts.mentions);
+        }
+        if self.versions.get(&facts.message.msgid).is_some_and(|cached| Rc::ptr_eq(cached, version)) {
+            self.addressee_count += version.addressee_count() - count_before;
+            self.evict();
+        }
+    }
+
+    fn remember(&mut self, msgid: MsgId, version: Rc<Version>) {
         // A node that becomes the leader again may read a message twice.
         if self.versions.contains_key(&msgid) {
             return;
         }
-        self.addressee_count += version.addressee_count();
         self.versions.insert(msgid, version);
         self.oldest_first.push_back(msgid);
+        self.evict();
+    }
+
+    fn evict(&mut self) {
         while (self.versions.len() > MAX_RECENT_MESSAGES || self.addressee_count > MAX_RECENT_ADDRESSEES)
             && let Some(oldest) = self.oldest_first.pop_front().and_then(|msgid| self.versions.remove(&msgid))
         {
@@ -133,19 +157,45 @@ impl RecentMessages {
 }
 
 /// Everything about a message that the rule depends on.
-pub(super) struct MessageFacts<'a> {
-    message: &'a PushMessage,
+pub(super) struct MessageFacts {
+    pub(super) message: PushMessage,
+    mentions: Mentions,
     /// The msgid of the first version, if the message is an edit.
     pub(super) original: Option<MsgId>,
     /// The time of the first version.
     written_at_ms: u64,
     parent_author: Option<PersonId>,
     is_invitation: bool,
-    /// The earlier versions that are still in [`RecentMessages`], oldest first, followed by the current version.
-    versions: Vec<Arc<Version>>,
+    /// The earlier versions that are still in [`RecentMessages`], oldest first.
+    earlier: Vec<Rc<Version>>,
+    current: Rc<Version>,
 }
 
-impl MessageFacts<'_> {
+impl MessageFacts {
+    pub(super) fn broadcast(&self) -> Broadcast {
+        if self.current.addresses_channel {
+            Broadcast::Channel
+        } else if self.current.active_for_here.is_some() {
+            Broadcast::Here
+        } else {
+            Broadcast::None
+        }
+    }
+
+    /// Returns whom the message may address. It notifies other accounts only if their level is "all".
+    pub(super) fn addressees(&self) -> PushAddressees {
+        PushAddressees {
+            names: self.mentions.names().map(str::to_owned).collect(),
+            parent_author: self.parent_author,
+            is_broadcast: self.broadcast() != Broadcast::None,
+        }
+    }
+
+    /// Frees the words of the text. Call this only after the recipients that they name have been recorded.
+    pub(super) fn discard_names(&mut self) {
+        self.mentions = Mentions::default();
+    }
+
     /// Returns the time at which the message became unread for `recipient`, or `None` if it does not notify them.
     /// The message notifies only while the recipient's read marker is before that time.
     pub(super) fn notifies_at(&self, recipient: &PushRecipient) -> Option<u64> {
@@ -165,15 +215,18 @@ impl MessageFacts<'_> {
         if self.is_invitation || self.parent_author == Some(PersonId::Account(account)) {
             return Some(self.written_at_ms);
         }
-        let first_here = self.versions.iter().find_map(|version| version.active_for_here.as_ref());
-        let was_active_for_here = first_here.is_some_and(|active| active.contains(&account));
-        let addresses = |version: &&Arc<Version>| {
-            version.mentioned.contains(&account)
+        let versions = || self.earlier.iter().chain([&self.current]);
+        let first_here = versions().find_map(|version| version.active_for_here.as_ref());
+        let was_active_for_here = first_here.is_some_and(|active| active.borrow().contains(&account));
+        let addresses = |version: &&Rc<Version>| {
+            version.mentioned.borrow().contains(&account)
                 || version.addresses_channel
                 || (was_active_for_here && version.active_for_here.is_some())
         };
-        self.versions.last().filter(addresses)?;
-        self.versions.iter().find(addresses).map(|version| version.time_ms)
+        if !addresses(&&self.current) {
+            return None;
+        }
+        versions().find(addresses).map(|version| version.time_ms)
     }
 }
 

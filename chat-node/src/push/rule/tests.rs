@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use chat_session::{PushMessage, PushRecipient};
+use chat_session::{PushAddressees, PushMessage, PushRecipient};
 use chat_state::{
     command::{Attribution, Message, MessageKind, NotificationLevel, Preference},
     ids::PersonId,
 };
 use serde::Deserialize;
 
-use super::RecentMessages;
+use super::{MessageFacts, RecentMessages};
 use crate::push::testing::{CHANNEL, account, channel_message, direct_message, privmsg, shared_cases};
 
 #[test]
@@ -67,8 +67,12 @@ impl Case {
                 return false;
             }
             let recipients = [self.push_recipient(version)];
-            unread_at_ms =
-                recent_messages.analyze(&message, parent_author, &recipients).notifies_at(&recipients[0]);
+            let facts = recent_messages.analyze(message.clone(), parent_author);
+            unread_at_ms = None;
+            if self.is_found(&facts, &recipients[0]) {
+                recent_messages.record_recipients(&facts, &recipients);
+                unread_at_ms = facts.notifies_at(&recipients[0]);
+            }
             if index < self.read_versions {
                 read_up_to_ms = message.time_ms;
             }
@@ -76,6 +80,16 @@ impl Case {
         }
         // `Worker::authorize_push` applies the read marker in the same way.
         unread_at_ms.is_some_and(|unread_at_ms| unread_at_ms > read_up_to_ms)
+    }
+
+    /// Returns whether a `RecipientScan` would find the recipient.
+    fn is_found(&self, facts: &MessageFacts, recipient: &PushRecipient) -> bool {
+        let PushAddressees { names, parent_author, is_broadcast } = facts.addressees();
+        self.is_direct()
+            || self.level.as_deref() == Some("all")
+            || is_broadcast
+            || parent_author == Some(PersonId::Account(recipient.account))
+            || recipient.names.iter().any(|name| names.contains(name))
     }
 
     fn message(&self, version: &CaseVersion, earlier_msgids: &[String]) -> PushMessage {

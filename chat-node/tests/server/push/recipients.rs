@@ -1,9 +1,18 @@
 //! Which messages are pushed to an account.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs, thread,
+    time::{Duration, Instant},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use chat_session::derive_password_keys;
 
 use super::*;
-use crate::hooks::{self, TokenFiles};
+use crate::{
+    files::wait_for_account,
+    hooks::{self, TokenFiles},
+};
 
 fn reply(client: &mut Client, msgid: &str, text: &str) {
     execute(client, &format!("@+draft/reply={msgid} PRIVMSG #lounge :{text}"), text);
@@ -62,6 +71,48 @@ fn a_reply_to_a_message_in_a_segment_is_pushed() {
     reply(&mut cyd, &question, "a late answer");
     reply(&mut cyd, &fillers[0], "a reply to another user");
     assert_eq!(collect_pushes(&mut cyd, "bob", &phone), ["a late answer"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_broadcast_reaches_every_account_of_a_channel_that_needs_several_pieces() {
+    const ACCOUNTS: usize = 520;
+    const THREADS: usize = 8;
+    let service = PushService::start();
+    // With one iteration, hashing does not dominate the test.
+    let keys = derive_password_keys(PASSWORD, [1; 16], 1);
+    let [salt, stored_key, server_key] =
+        [&keys.salt[..], &keys.stored_key, &keys.server_key].map(|part| STANDARD.encode(part));
+    let hash = format!("SCRAM-SHA-256$1:{salt}${stored_key}:{server_key}");
+    let accounts = temp_dir();
+    let mut subscribers = Vec::new();
+    for name in (0..ACCOUNTS).map(|number| format!("user{number}")) {
+        fs::write(accounts.path().join(&name), &hash).expect("written");
+        subscribers.push((service.device(&name), name));
+    }
+    let (room, mut ann) =
+        start_room(&service, &format!("accounts: {{directory: '{}'}}\n", accounts.path().display()));
+    wait_for_account(&mut ann, "user0");
+    thread::scope(|scope| {
+        for group in subscribers.chunks(ACCOUNTS / THREADS) {
+            let node = &room.node;
+            scope.spawn(move || {
+                for (device, name) in group {
+                    let mut client = sign_in(node, name, "");
+                    client.join("#lounge");
+                    subscribe(&mut client, device);
+                    quit(client);
+                }
+            });
+        }
+    });
+
+    say(&mut ann, "#lounge", "plain text");
+    let broadcast = say(&mut ann, "#lounge", "@channel lunch, user7 pays");
+    for (device, name) in &subscribers {
+        device.wait_for_message(&broadcast);
+        assert_eq!(device.take_texts(), ["@channel lunch, user7 pays"], "{name}");
+    }
 }
 
 #[test]

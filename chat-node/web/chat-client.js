@@ -13,7 +13,9 @@ import { erasedTarget } from './history/erasure.js';
 import { HistoryLoader } from './history/history-loader.js';
 import { fold, isChannel, parseSource } from './irc.js';
 import { LabeledRequests } from './labeled-requests.js';
+import { namesText } from './line-reducers.js';
 import { LinkOpener } from './messages/link-opener.js';
+import { MemberLoader } from './channels/member-loader.js';
 import { hasRank } from './members.js';
 import { MessageActions } from './messages/message-actions.js';
 import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js';
@@ -42,8 +44,13 @@ const WHO_FIELDS = '%chnfa';
 /** Results of a query that also have to be applied to the state. */
 const IDENTITY_CHANGES = new Set(['NICK', '900']);
 
-/** The address of a member, or its nick if others here have the same address. */
-function banMask(members, nick) {
+/**
+ * The address of a member, or its nick if others here have the same address. The addresses in an on-demand channel
+ * are unknown, so there it is the member's account or nick.
+ */
+function banMask({ members, onDemand }, nick) {
+  const account = members.get(fold(nick))?.account;
+  if (onDemand) return account ? `~a:${account}` : `${nick}!*@*`;
   const host = members.get(fold(nick))?.host ?? '';
   const neighbours = [...members.values()].filter((member) => member.host === host).length;
   return host !== '' && neighbours === 1 ? `*!*@${host}` : `${nick}!*@*`;
@@ -60,6 +67,7 @@ export class ChatClient {
   #replies;
   #channels;
   #refresh;
+  #members;
   #requests = new LabeledRequests();
   #missed = new MissedConversations();
   #reloaded = false;
@@ -85,10 +93,12 @@ export class ChatClient {
     const session = {
       state: () => this.state,
       isOnline: () => this.#connection.online,
+      isCaughtUp: () => this.#connection.caughtUp,
       dispatch: (event) => this.#dispatch(event),
       send: (message) => this.#connection.send(message),
       request: (message, key, context) =>
         this.#connection.request(context ? this.#withLabel(message, context) : message, key),
+      collect: (message, key, last, onResponse) => session.request(message, key, { lines: [], last, onResponse }),
       ask: (message, answer) => this.#ask(message, answer),
       askAsync: (message) => new Promise((resolve) => this.#ask(message, (refusal, batch) => resolve({ refusal, batch }))),
       query: (message, results) => this.#query(message, results),
@@ -96,6 +106,7 @@ export class ChatClient {
       store,
       signInRevision: () => this.#signInRevision,
       now: environment.now,
+      random: environment.random,
       setTimeout: environment.setTimeout,
       clearTimeout: environment.clearTimeout,
     };
@@ -105,6 +116,7 @@ export class ChatClient {
     this.#reads = new ReadSync(session);
     this.#replies = new ReplyLookup(session);
     this.#refresh = new ChannelRefresh(session);
+    this.#members = new MemberLoader(session);
     this.account = new AccountActions(session);
     this.lifetimes = new ChannelLifetimes(session);
     this.history = new HistoryLoader(session, this.#reads);
@@ -242,9 +254,15 @@ export class ChatClient {
     this.history.loadOpened(key);
   }
 
-  openDirect(nick) {
-    this.#dispatch({ type: 'opened', name: directName(this.state, nick) });
+  openDirect(nick, account) {
+    this.#dispatch({ type: 'opened', name: directName(this.state, nick, account) });
     this.history.loadOpened(this.state.active);
+  }
+
+  /** Opens the direct conversation with a listed member of the open channel. */
+  openMember(nick) {
+    const { buffers, active } = this.state;
+    this.openDirect(nick, buffers.get(active).members.get(fold(nick))?.account || undefined);
   }
 
   /** Opens a conversation at one of its messages. */
@@ -323,7 +341,7 @@ export class ChatClient {
   /** Removes a member from the open channel. With `ban`, it cannot return. */
   removePerson(nick, { ban, reason }) {
     const { buffers, active } = this.state;
-    if (ban && !this.#sendToChannel('MODE', '+b', banMask(buffers.get(active).members, nick))) return false;
+    if (ban && !this.#sendToChannel('MODE', '+b', banMask(buffers.get(active), nick))) return false;
     return this.#sendToChannel('KICK', nick, ...(reason === '' ? [] : [reason]));
   }
 
@@ -369,6 +387,10 @@ export class ChatClient {
       case 'part':
         return this.#part(action);
       case 'names':
+        if (this.state.buffers.get(keyOf(action.target))?.onDemand) {
+          this.#addNote('info', namesText(this.state, action.target));
+          return true;
+        }
         this.#dispatch({ type: 'requested', request: `names ${keyOf(action.target)}` });
         return this.#sendCommand({ command: 'NAMES', params: [action.target] }, this.state.active);
       case 'list':
@@ -430,7 +452,9 @@ export class ChatClient {
 
   /** Sends a command that the user entered in the conversation `origin`, or shows an error. */
   #sendCommand(message, origin) {
-    if (this.#connection.send(this.#withLabel(message, { origin }))) return true;
+    const isOnDemandKick = message.command === 'KICK' && this.state.buffers.get(keyOf(message.params[0] ?? ''))?.onDemand;
+    const context = isOnDemandKick ? { origin, kick: message.params } : { origin };
+    if (this.#connection.send(this.#withLabel(message, context))) return true;
     return this.#showError(
       'You are not connected, so the command was not sent. Try again later. Messages are sent automatically.',
     );
@@ -475,11 +499,16 @@ export class ChatClient {
         // change, so the previous one is kept until they are processed.
         this.#resumedNick = event.nick;
         this.#dispatch({ type: 'identity', nick: this.state.nick || event.nick, offer: this.#offer() });
+        this.#dispatch({ type: 'resumed' });
         return;
       case 'replayed':
         this.#dispatch({ type: 'identity', nick: this.#resumedNick });
         this.#saveNick();
         this.#continueSession();
+        return;
+      case 'caughtUp':
+        this.#members.requestMissingLists();
+        this.#refresh.noteState();
         return;
       case 'tokenRejected':
         this.#loseSession();
@@ -563,9 +592,7 @@ export class ChatClient {
   /** Continues in a resumed session, after the replay: reloads what may be incomplete. */
   #continueSession() {
     for (const [key, buffer] of this.state.buffers) {
-      // A gap of direct messages may also hide that the user has left a channel.
       if ((this.#reloaded || this.#conversationsWithGaps.has(SERVER)) && buffer.kind === 'channel' && buffer.joined) {
-        this.#connection.request({ command: 'NAMES', params: [buffer.name] }, key);
         this.#connection.request({ command: 'TOPIC', params: [buffer.name] }, key);
       }
       // Another device may have read it meanwhile.
@@ -634,6 +661,12 @@ export class ChatClient {
     const ownId = ownMessageId(message, label);
     const request = this.#requests.get(label);
     const now = this.#environment.now();
+    if (request.onResponse) return this.#collectLine(message, label);
+    if (request.kick && message.command === 'ACK') {
+      // An auditorium announces no KICK of a member without a rank, not even to the moderator.
+      const kick = { tags: {}, source: this.state.nick, command: 'KICK', params: request.kick };
+      return this.#dispatch({ type: 'line', message: kick, now, ownId: 0, origin: request.origin });
+    }
     if (request.findsMissed) {
       const nick = this.#missed.noteTarget(message, this.state);
       if (nick !== '') this.#connection.request({ command: 'MARKREAD', params: [nick] }, SERVER);
@@ -672,6 +705,15 @@ export class ChatClient {
     this.#followUp(message, { self, opens });
   }
 
+  /** Handles a line of the response to `Session.collect`. */
+  #collectLine(message, label) {
+    const { lines, last, onResponse } = this.#requests.get(label);
+    lines.push(message);
+    if (message.command !== last && !explainError(message)) return;
+    this.#requests.take(label);
+    onResponse(message.command === last ? lines : null);
+  }
+
   /** Handles the server's refusal to create a kept channel. Nothing was created. */
   #offerTemporary(channel, reason) {
     const key = keyOf(channel);
@@ -697,8 +739,10 @@ export class ChatClient {
       this.#refresh.schedule();
     } else if (command === '366') {
       const buffer = this.state.buffers.get(keyOf(params[1] ?? ''));
-      if (buffer?.joined && buffer.members.size <= MAX_WHO_MEMBERS)
+      if (buffer?.joined && !buffer.onDemand && buffer.members.size <= MAX_WHO_MEMBERS)
         this.#connection.request({ command: 'WHO', params: [buffer.name, WHO_FIELDS] }, keyOf(buffer.name));
+    } else if (command === 'MODE') {
+      this.#members.noteMode({ params });
     } else if (command === 'NICK' && self) {
       this.#saveNick();
     } else if (command === 'NICK' && this.state.buffers.has(keyOf(params[0]))) {
@@ -732,6 +776,7 @@ export class ChatClient {
     this.#reads.noteState();
     this.#replies.noteState();
     this.#refresh.noteState();
+    this.#members.noteState();
     this.#environment.stateChanged();
   }
 

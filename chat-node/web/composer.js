@@ -4,7 +4,6 @@
 import { Attachments } from './attachments/attachments.js';
 import { isBroadcastRestricted } from './channels/channel-info.js';
 import { hasPasswordLine } from './commands.js';
-import { completions } from './completion.js';
 import { ComposerFiles } from './attachments/composer-files.js';
 import { ComposerNotes } from './composer/composer-notes.js';
 import { keyOf } from './conversations.js';
@@ -16,11 +15,11 @@ import { visibleItems } from './history/excerpt.js';
 import { commentOf, findFileLinks } from './attachments/file-links.js';
 import { uploadFile } from './attachments/file-requests.js';
 import { withoutTerminalEscapes } from './formatting.js';
-import { completionCandidates, mentionCandidates } from './composer/mention-candidates.js';
 import { MentionList } from './composer/mention-list.js';
 import { planMessages } from './messages/multiline.js';
 import { isService } from './services.js';
 import { findMessage, redactedIds, shownItems } from './messages/shown-items.js';
+import { TabCompletion } from './composer/tab-completion.js';
 
 const MAX_STORED_DRAFT = 20_000;
 const MAX_INPUT_HISTORY = 50;
@@ -35,7 +34,8 @@ export class Composer {
   #files;
   #notes = new ComposerNotes();
   #enter = new EnterKey(matchMedia('(pointer: coarse)'));
-  #mentions = new MentionList(this.#field, (text, caret) => this.#replaceText(text, caret));
+  #mentions;
+  #completion;
   /** Null until the stored ones are read. */
   #drafts = null;
   /** The msgid that each draft replies to. */
@@ -49,7 +49,6 @@ export class Composer {
   #activeKey = null;
   #inputHistory = [];
   #historyIndex = -1;
-  #completion = null;
   #hadAccount = false;
   #wasBroadcastRestricted = false;
 
@@ -57,6 +56,9 @@ export class Composer {
   constructor(chat, actions) {
     this.#chat = chat;
     this.#actions = actions;
+    const replaceText = (text, caret) => this.#replaceText(text, caret);
+    this.#mentions = new MentionList(chat.session, this.#field, replaceText);
+    this.#completion = new TabCompletion(chat.session, this.#field, replaceText);
     this.#attachments = new Attachments(chat, {
       upload: uploadFile,
       now: Date.now,
@@ -90,10 +92,10 @@ export class Composer {
     this.#field.addEventListener('keydown', (event) => this.#handleKey(event));
     this.#field.addEventListener('input', () => {
       this.#removeTerminalEscapes();
-      this.#completion = null;
+      this.#completion.reset();
       this.#historyIndex = -1;
       this.#noteChange();
-      this.#mentions.update(() => mentionCandidates(chat.state));
+      this.#mentions.update();
       if (!this.#corrected) chat.typing.noteInput(this.#field.value);
     });
   }
@@ -119,7 +121,7 @@ export class Composer {
     this.#hadAccount = this.#chat.hasAccount;
     if (state.active !== this.#activeKey) {
       this.#activeKey = state.active;
-      this.#completion = null;
+      this.#completion.reset();
       this.#historyIndex = -1;
       this.#recallsFirst = false;
       this.#files.showProblem('');
@@ -273,7 +275,8 @@ export class Composer {
     } else if (event.key === 'Escape' && (this.#corrected || this.#replies?.get(this.#activeKey))) {
       this.#cancelSubject();
     } else if (event.key === 'Tab') {
-      if (this.#complete(event.shiftKey ? -1 : 1)) event.preventDefault();
+      this.#mentions.close();
+      if (this.#completion.complete(event.shiftKey ? -1 : 1)) event.preventDefault();
     } else if (event.key === 'ArrowUp' && event.shiftKey && isEmpty) {
       event.preventDefault();
       this.#actions.enterMessages();
@@ -293,25 +296,6 @@ export class Composer {
     event.preventDefault();
     this.#replaceText(next < 0 ? '' : this.#inputHistory[next]);
     this.#historyIndex = next;
-  }
-
-  /**
-   * Completes the word at the caret; repeated calls cycle through the choices. Returns false if
-   * there are none, which leaves the Tab key to the browser.
-   */
-  #complete(step) {
-    const { value, selectionStart } = this.#field;
-    if (!this.#completion || this.#completion.text !== value) {
-      const choices = completions(value, selectionStart, completionCandidates(this.#chat.state));
-      if (choices.length === 0) return false;
-      this.#completion = { choices, index: step > 0 ? -1 : 0, text: value };
-    }
-    const { choices } = this.#completion;
-    const index = (this.#completion.index + step + choices.length) % choices.length;
-    const choice = choices[index];
-    this.#replaceText(choice.text, choice.caret);
-    this.#completion = { choices, index, text: choice.text };
-    return true;
   }
 
   #replaceText(text, caret = text.length) {

@@ -56,7 +56,7 @@ export class Connection {
    * `environment`: `{ open(subProtocol): WebSocket, now(): ms, random(): 0..1, setTimeout,
    * clearTimeout, emit(event) }`.
    *
-   * Events: `status`, `registered`, `resumed`, `replayed`, `tokenRejected`, `nickRejected`,
+   * Events: `status`, `registered`, `resumed`, `replayed`, `caughtUp`, `tokenRejected`, `nickRejected`,
    * `registrationRejected`, `signInToken`, `line`, `batch`, `gap`.
    *
    * Phases of `status`: `connecting`, `registering`, `resuming`, `online`, `moving` (the server
@@ -77,6 +77,11 @@ export class Connection {
 
   get online() {
     return this.#link?.online ?? false;
+  }
+
+  /** Like `online`, but false until a resumed session has also received the lines that follow its replay. */
+  get caughtUp() {
+    return this.online && !this.#link.catchingUp;
   }
 
   /**
@@ -171,6 +176,7 @@ export class Connection {
       sendBudget: RATE_BURST,
       online: false,
       replaying: false,
+      catchingUp: false,
       tokenUnconfirmed: false,
       tryLater: false,
       reason: '',
@@ -228,7 +234,7 @@ export class Connection {
     } else if (command === 'RECONNECT') {
       this.#scheduleReconnect(Number(params[1]));
     } else if (command === 'PONG') {
-      if (params.at(-1) === 'resumed') this.#finishReplay(link);
+      if (params.at(-1) === 'resumed') this.#finishResume(link);
       if (params.at(-1) === 'confirmed') this.#store.confirmToken();
     } else if (command === 'ERROR') {
       link.reason = params.at(-1) ?? '';
@@ -260,6 +266,7 @@ export class Connection {
         return;
       case 'resumed':
         link.replaying = true;
+        link.catchingUp = true;
         this.#environment.emit(event);
         // The PONG arrives after all missed lines, so this finds the end of the replay even if the
         // server sends no batch.
@@ -287,6 +294,13 @@ export class Connection {
     link.replaying = false;
     this.#goOnline(link);
     this.#environment.emit({ type: 'replayed' });
+  }
+
+  #finishResume(link) {
+    this.#finishReplay(link);
+    if (!link.catchingUp) return;
+    link.catchingUp = false;
+    this.#environment.emit({ type: 'caughtUp' });
   }
 
   #goOnline(link) {

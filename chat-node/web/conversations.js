@@ -3,6 +3,7 @@
 
 import { fold, isChannel } from './irc.js';
 import { defaultLevel } from './notifications/notification-rule.js';
+import { SortedMap } from './sorted-map.js';
 import { append, trim } from './timeline.js';
 import { markRead } from './unread/unread.js';
 
@@ -14,7 +15,12 @@ export const SERVER = '*';
  *
  * - `id`: stays the same when the other person changes nick.
  * - `pendingJoin`: the channel will be joined as soon as there is a session.
+ * - `members`: by key. In an on-demand channel, only the user and those that the server has recently listed.
  * - `incoming`: members received so far, while a NAMES response is incomplete.
+ * - `needsMembers`: the server has yet to send the member list, or to say that the channel is on demand.
+ * - `onDemand`: null unless the server withholds the channel's presence. See `on-demand-members.js`.
+ * - `absent`: the names of the accounts that are offline members, by key.
+ * - `previousAway`: the other person's away message before the user's last message.
  * - `items`: in the server's order, with reactions and redactions. `shown-items.js` says what is seen of them.
  * - `loading`: the kind of history that was requested (`latest`, `before`), or empty.
  * - `reloading`: after an erasure, until the history is back.
@@ -38,9 +44,9 @@ export function newBuffer(name, kind) {
     pendingJoin: false,
     topic: '',
     topicBy: '',
-    members: new Map(),
-    incoming: null,
+    ...noMembers(),
     away: '',
+    previousAway: '',
     items: [],
     loading: '',
     reloading: false,
@@ -56,6 +62,11 @@ export function newBuffer(name, kind) {
     marker: null,
     typing: [],
   };
+}
+
+/** The fields of a conversation whose members are unknown. */
+export function noMembers() {
+  return { members: new SortedMap(), incoming: null, needsMembers: true, onDemand: null, absent: new SortedMap() };
 }
 
 export function keyOf(name) {

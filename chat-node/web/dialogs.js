@@ -2,6 +2,7 @@
 
 import { offlineMembers } from './channels/channel-info.js';
 import { canCreateKept } from './channels/channel-lifetimes.js';
+import { MemberSearch } from './channels/member-search.js';
 import { h, setText } from './dom.js';
 import { fold, isChannel } from './irc.js';
 import { conversationOrder } from './state.js';
@@ -20,10 +21,12 @@ export class Dialogs {
   #drawnList = null;
   #person = '';
   #drawnMembers = null;
+  #memberSearch;
 
   constructor(chat, closeDrawers) {
     this.#chat = chat;
     this.#closeDrawers = closeDrawers;
+    this.#memberSearch = new MemberSearch(chat.session);
     for (const dialog of document.querySelectorAll('dialog')) {
       for (const button of dialog.querySelectorAll('[data-close]'))
         button.addEventListener('click', () => dialog.close());
@@ -31,7 +34,12 @@ export class Dialogs {
         if (event.target === dialog) dialog.close();
       });
     }
-    byId('switcher-query').addEventListener('input', () => this.#updateChoices());
+    byId('switcher-query').addEventListener('input', ({ target }) => {
+      this.#updateChoices();
+      this.#memberSearch.start(chat.state.active, target.value.trim(), () => {
+        this.#updateChoices(this.#choices[this.#selectedIndex]?.name);
+      });
+    });
     byId('switcher-query').addEventListener('keydown', (event) => this.#handleKey(event));
     byId('browse-form').addEventListener('submit', (event) => {
       event.preventDefault();
@@ -121,7 +129,7 @@ export class Dialogs {
     const remove = (ban) => () => this.#chat.removePerson(nick, { ban, reason: byId('person-reason').value.trim() });
     const write = () => {
       this.#closeDrawers();
-      this.#chat.openDirect(nick);
+      this.#chat.openMember(nick);
     };
     setText(byId('person-title'), `${nick} in ${name}`);
     byId('person-ranks').replaceChildren(
@@ -132,7 +140,7 @@ export class Dialogs {
     byId('person-removals').replaceChildren(choice('Remove', remove(false)), choice('Remove and ban', remove(true)));
   }
 
-  #updateChoices() {
+  #updateChoices(selectedName) {
     const { state } = this.#chat;
     const query = byId('switcher-query').value.trim();
     const filterText = fold(query);
@@ -153,7 +161,8 @@ export class Dialogs {
     if (isChannel(query, state.support) && !state.buffers.has(filterText))
       matches.push({ channel: query, name: query, note: 'join this channel' });
     this.#choices = matches.slice(0, MAX_OPTIONS);
-    this.#selectedIndex = 0;
+    const selectedIndex = this.#choices.findIndex(({ name }) => name === selectedName);
+    this.#selectedIndex = Math.max(selectedIndex, 0);
     this.#drawChoices();
   }
 
@@ -203,7 +212,7 @@ export class Dialogs {
     this.#closeDrawers();
     if (choice.key) this.#chat.select(choice.key);
     else if (choice.channel) this.#chat.join([choice.channel]);
-    else this.#chat.openDirect(choice.nick);
+    else this.#chat.openMember(choice.nick);
     byId('say').focus();
   }
 

@@ -168,6 +168,7 @@ const CHANNEL_MODES = {
   n: ['no messages from outside', 'messages from outside are allowed'],
   s: ['secret', 'no longer secret'],
   t: ['only operators may set the topic', 'everybody may set the topic'],
+  u: ['auditorium: people without a rank are hidden', 'no longer an auditorium'],
 };
 const MEMBER_MODES = { q: 'a founder', a: 'an admin', o: 'an operator', h: 'a half-operator' };
 

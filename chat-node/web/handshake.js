@@ -29,6 +29,7 @@ const CAPABILITIES = [
   'chatroom.dev/channel-info',
   'chatroom.dev/channels',
   'chatroom.dev/id',
+  'chatroom.dev/members',
   'chatroom.dev/preferences',
   'chatroom.dev/resume',
   'chatroom.dev/sign-in',

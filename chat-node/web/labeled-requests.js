@@ -12,6 +12,7 @@ const JOIN_BYTES = 380;
  * Pending requests by label, each with its context: `{ origin }`, the conversation where a command
  * was entered, `{ history: { key, mode, gap } }`, or `{ answer }`, a function that takes the response.
  * `{ results, resolve }` belongs to `Session.query`. With `{ silent }`, the response adds no row to a conversation.
+ * `{ lines, last, onResponse }` belongs to `Session.collect`. `{ kick }` has the parameters of a KICK.
  */
 export class LabeledRequests {
   #pending = new Map();
@@ -46,9 +47,10 @@ export class LabeledRequests {
   clear() {
     const lost = [...this.#pending.values()];
     this.#pending.clear();
-    for (const { answer, resolve } of lost) {
+    for (const { answer, resolve, onResponse } of lost) {
       answer?.(NOT_ANSWERED);
       resolve?.(null);
+      onResponse?.(null);
     }
   }
 }

@@ -2,14 +2,16 @@
 // lines are shown as text. Pure functions.
 
 import { FILE_HOST, fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
-import { newMember, readName, statusPrefix, sortMembers, withRank, withoutMember } from './members.js';
-import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo } from './channels/channel-info.js';
+import { newMember, readName, statusPrefix, sortMembers, withRank } from './members.js';
+import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo, withDeparture } from './channels/channel-info.js';
 import { withChannelKey } from './channels/channel-keys.js';
+import { AUDITORIUM_MODE, listedMembers, memberCount, reduceMemberCount } from './channels/on-demand-members.js';
 import { accountOf, directName, renameDirect } from './accounts/direct-names.js';
 import { plainText } from './formatting.js';
-import { SERVER, addItem, ensureBuffer, isInView, keyOf, withBuffer } from './conversations.js';
+import { SERVER, addItem, ensureBuffer, isInView, keyOf, noMembers, withBuffer } from './conversations.js';
 import { reduceMessage, reduceRedaction } from './messages/message-reducers.js';
 import { readMarkerTime } from './read-markers.js';
+import { SortedMap } from './sorted-map.js';
 import { withReadMarker } from './unread/unread.js';
 import { explainMode, explainError } from './error-texts.js';
 
@@ -71,6 +73,7 @@ const REDUCERS = {
   REDACT: reduceRedaction,
   CHANNELINFO: reduceChannelInfo,
   ABSENT: reduceAbsent,
+  MEMBERCOUNT: reduceMemberCount,
 
   ACCOUNT(state, { from, params: [account] }) {
     const signIn = (member) => ({ ...member, account: readAccount(account) });
@@ -93,8 +96,11 @@ const REDUCERS = {
       joined: buffer.joined || self,
       pendingJoin: buffer.pendingJoin && !self,
       countsFrom: buffer.countsFrom ?? (self ? context.time - 1 : null),
-      members: new Map(self ? [] : buffer.members).set(fold(from.nick), member),
+      ...(self && noMembers()),
     }));
+    next = withBuffer(next, key, (buffer) =>
+      buffer.onDemand ? buffer : { ...buffer, members: buffer.members.with(fold(from.nick), member) },
+    );
     return addItem(next, key, { key: eventKey(message), kind: 'join', who: from.nick, time: context.time });
   },
 
@@ -126,7 +132,10 @@ const REDUCERS = {
     const key = fold(from.nick);
     return [...state.buffers].reduce((next, [at, buffer]) => {
       if (!buffer.members.has(key) && at !== key) return next;
-      const without = withBuffer(next, at, (known) => ({ ...known, members: withoutMember(known.members, key) }));
+      const departure = { account: message.tags.account, staysMember: true };
+      const without = withBuffer(next, at, (known) => withDeparture(known, key, departure));
+      // The line was sent because of another channel.
+      if (buffer.onDemand) return without;
       return addItem(without, at, {
         key: eventKey(message),
         kind: 'quit',
@@ -154,9 +163,10 @@ const REDUCERS = {
       if (member) {
         next = withBuffer(next, key, (known) => ({
           ...known,
-          members: withoutMember(known.members, before).set(after, { ...member, nick: now }),
+          members: known.members.without(before).with(after, { ...member, nick: now }),
         }));
       }
+      if (buffer.onDemand && !self) continue;
       next = addItem(next, key, { key: eventKey(message), kind: 'nick', who: from.nick, now, time });
     }
     const isNamedAfterAccount = fold(message.tags.account ?? accountOf(state, from.nick)) === before;
@@ -192,9 +202,11 @@ const REDUCERS = {
     const secret = changes.findLast(({ mode }) => mode === 'k');
     const keyed = secret ? withChannelKey(state, target, secret.add ? secret.param : '') : state;
     const restriction = changes.findLast(({ mode }) => mode === RESTRICT_BROADCASTS_MODE);
+    const auditorium = changes.findLast(({ mode }) => mode === AUDITORIUM_MODE);
     const next = withBuffer(keyed, key, (buffer) => ({
       ...buffer,
       restrictsBroadcasts: restriction?.add ?? buffer.restrictsBroadcasts,
+      isAuditorium: auditorium?.add ?? buffer.isAuditorium,
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
     const text = `${from.nick} ${changes.map(explainMode).join(', ')}`;
@@ -238,13 +250,15 @@ const REDUCERS = {
     if (state.whois.has(key)) return addWhoisLine(state, nick, `Away: ${plainText(reason)}`);
     if (!buffer || buffer.away === reason) return state;
     const next = withBuffer(state, key, (known) => ({ ...known, away: reason }));
+    if (buffer.previousAway === reason) return next;
     return addItem(next, key, { kind: 'event', text: `${nick} is away: ${plainText(reason)}`, time });
   },
 
   324(state, context) {
     const [, name, ...modes] = context.params;
     const restrictsBroadcasts = modes[0]?.includes(RESTRICT_BROADCASTS_MODE);
-    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, restrictsBroadcasts }));
+    const isAuditorium = modes[0]?.includes(AUDITORIUM_MODE);
+    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, restrictsBroadcasts, isAuditorium }));
     return context.silent ? next : addText(next, context, `Modes of ${name}: ${modes.join(' ')}`);
   },
   331: (state, { params: [, name] }) =>
@@ -276,11 +290,14 @@ const REDUCERS = {
 
   353(state, { params: [, , name, list = ''] }) {
     return withBuffer(state, keyOf(name), (buffer) => {
-      const incoming = new Map(buffer.incoming ?? []);
+      if (buffer.onDemand && !buffer.needsMembers) return buffer;
+      let incoming = buffer.incoming ?? new SortedMap();
       for (const entry of list.split(' ').filter(Boolean)) {
         const member = readName(entry, state.support);
-        const known = buffer.members.get(fold(member.nick));
-        incoming.set(fold(member.nick), { ...(known ?? member), nick: member.nick, modes: member.modes });
+        const key = fold(member.nick);
+        // The account and status of a cached member may be outdated.
+        const known = buffer.onDemand && key !== fold(state.nick) ? undefined : buffer.members.get(key);
+        incoming = incoming.with(key, { ...(known ?? member), nick: member.nick, modes: member.modes });
       }
       return { ...buffer, incoming };
     });
@@ -289,17 +306,17 @@ const REDUCERS = {
   366(state, { params: [, name], time }) {
     const key = keyOf(name);
     const next = withBuffer(state, key, (buffer) => {
+      if (buffer.onDemand && !buffer.needsMembers) return buffer;
       // A list without the user means that they were removed while disconnected.
-      const members = buffer.incoming ?? new Map();
-      const joined = buffer.joined && members.has(fold(state.nick));
-      return { ...buffer, members: joined ? members : new Map(), incoming: null, joined };
+      const members = buffer.incoming ?? new SortedMap();
+      if (!buffer.joined || !members.has(fold(state.nick))) return { ...buffer, ...noMembers(), joined: false };
+      const absent = buffer.onDemand ? new SortedMap() : buffer.absent;
+      return { ...buffer, members, incoming: null, needsMembers: false, onDemand: null, absent };
     });
     if (!state.pendingRequests.has(`names ${key}`)) return next;
     const pendingRequests = new Set(state.pendingRequests);
     pendingRequests.delete(`names ${key}`);
-    const members = sortMembers(next.buffers.get(key)?.members ?? new Map(), state.support);
-    const nicks = members.map((member) => statusPrefix(member, state.support) + member.nick);
-    const text = `People in ${name} (${members.length}): ${nicks.join(' ')}`;
+    const text = namesText(next, name);
     return addItem({ ...next, pendingRequests }, next.buffers.has(key) ? key : state.active, {
       kind: 'info',
       text,
@@ -342,6 +359,15 @@ const REDUCERS = {
   },
 };
 
+/** The response to `/names`. For an on-demand channel, it lists the first page. */
+export function namesText(state, name) {
+  const buffer = state.buffers.get(keyOf(name)) ?? noMembers();
+  const members = sortMembers(listedMembers(buffer, state.nick), state.support);
+  const nicks = members.map((member) => statusPrefix(member, state.support) + member.nick);
+  const rest = memberCount(buffer) - members.length;
+  return `People in ${name} (${memberCount(buffer)}): ${nicks.join(' ')}${rest > 0 ? ` and ${rest} more` : ''}`;
+}
+
 /** Reads an account parameter. For a guest, JOIN and ACCOUNT have `*`, and WHOX has `0`. */
 function readAccount(param = '*') {
   return param === '*' || param === '0' ? '' : param;
@@ -350,12 +376,11 @@ function readAccount(param = '*') {
 function removeMember(state, key, nick, { message, time }, item) {
   const leavingKey = fold(nick);
   const self = leavingKey === fold(state.nick);
-  const next = withBuffer(state, key, (buffer) => ({
-    ...buffer,
-    joined: buffer.joined && !self,
-    pendingJoin: buffer.pendingJoin && !self,
-    members: self ? new Map() : withoutMember(buffer.members, leavingKey),
-  }));
+  const next = withBuffer(state, key, (buffer) =>
+    self
+      ? { ...buffer, ...noMembers(), joined: false, pendingJoin: false }
+      : withDeparture(buffer, leavingKey, { staysMember: false }),
+  );
   return addItem(next, key, { ...item, key: eventKey(message), time });
 }
 
@@ -413,5 +438,5 @@ function withMember(state, key, nick, change) {
   if (!member) return state;
   const changed = change(member);
   if (changed === member) return state;
-  return withBuffer(state, key, (buffer) => ({ ...buffer, members: new Map(buffer.members).set(fold(nick), changed) }));
+  return withBuffer(state, key, (buffer) => ({ ...buffer, members: buffer.members.with(fold(nick), changed) }));
 }

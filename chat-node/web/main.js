@@ -19,6 +19,7 @@ import { MessageMenu } from './message-view/message-menu.js';
 import { MessageTools } from './message-view/message-tools.js';
 import { nickColours } from './message-view/nick-colours.js';
 import { Notifications } from './notifications/notifications.js';
+import { PeopleView } from './channels/people-view.js';
 import { SearchDialog } from './search/search-dialog.js';
 import { SettingsDialog } from './settings/settings-dialog.js';
 import * as signIn from './sign-in.js';
@@ -133,7 +134,7 @@ const actions = {
   select: (key) => navigate(() => chat.select(key)),
   close: (key) => navigate(() => chat.close(key)),
   openDirect: (nick) => navigate(() => chat.openDirect(nick)),
-  choosePerson: (nick) => (chat.moderates ? dialogs.openPerson(nick) : actions.openDirect(nick)),
+  choosePerson: (nick) => (chat.moderates ? dialogs.openPerson(nick) : navigate(() => chat.openMember(nick))),
   resend: (id) => chat.resend(id),
   discard: (id) => chat.discard(id),
   fillGap: (gap) => chat.history.fillGap(chat.state.active, gap),
@@ -143,6 +144,7 @@ const actions = {
   toggleReaction: (key, text) => menu.find(key) && chat.messages.toggleReaction(menu.find(key), text),
 };
 const view = new View(chat, actions);
+const people = new PeopleView(chat, actions);
 const log = new LogView(chat, actions);
 
 function navigate(callback) {
@@ -166,7 +168,7 @@ function scheduleRender() {
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
     nickColours.selectConversation(state.active);
-    for (const part of [view, channelView, composer, log, tools, menu]) part.render(state);
+    for (const part of [view, people, channelView, composer, log, tools, menu]) part.render(state);
     for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);

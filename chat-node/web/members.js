@@ -10,12 +10,6 @@ export function newMember(nick, modes, host = '', account = '') {
   return { nick, modes, host, account, away: false };
 }
 
-export function withoutMember(members, key) {
-  const next = new Map(members);
-  next.delete(key);
-  return next;
-}
-
 /**
  * Returns the members after one change of a MODE line. Changes other than of ranks have no effect.
  */
@@ -23,7 +17,7 @@ export function withRank(members, { add, mode, param, member }) {
   const known = member ? members.get(fold(param)) : undefined;
   if (!known) return members;
   const others = known.modes.replace(mode, '');
-  return new Map(members).set(fold(param), { ...known, modes: add ? others + mode : others });
+  return members.with(fold(param), { ...known, modes: add ? others + mode : others });
 }
 
 /** Parses one entry of a NAMES response: `@+bob` or `@bob!user@host`. */
@@ -40,7 +34,7 @@ export function readName(entry, support) {
 }
 
 /** The index of a member's highest rank in `memberRanks`, or the number of ranks if it has none. */
-export function rankOf(member, support) {
+function rankOf(member, support) {
   const ranks = memberRanks(support);
   const at = ranks.findIndex((rank) => member.modes.includes(rank.mode));
   return at < 0 ? ranks.length : at;
@@ -56,10 +50,17 @@ export function statusPrefix(member, support) {
   return memberRanks(support)[rankOf(member, support)]?.prefix ?? '';
 }
 
+/** One list of members for each of `memberRanks`, and a last one for those without a rank. Each is sorted by name. */
+export function groupByRank(members, support) {
+  const ranks = memberRanks(support);
+  const groups = [...ranks.map(() => []), []];
+  for (const member of members.values()) {
+    groups.at(ranks.findIndex((rank) => member.modes.includes(rank.mode))).push(member);
+  }
+  return groups;
+}
+
 /** The members as a list, sorted by rank and name. */
 export function sortMembers(members, support) {
-  return [...members]
-    .map(([key, member]) => ({ key, member, rank: rankOf(member, support) }))
-    .sort((a, b) => a.rank - b.rank || (a.key < b.key ? -1 : 1))
-    .map(({ member }) => member);
+  return groupByRank(members, support).flat();
 }

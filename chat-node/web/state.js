@@ -2,9 +2,10 @@
 // that an event does not change keep their identity, so that the views can skip them.
 
 import { defaultSupport, isChannel } from './irc.js';
-import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, withBuffer } from './conversations.js';
+import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, noMembers, withBuffer } from './conversations.js';
 import { withListedChannels, withoutPendingJoin } from './channels/account-channels.js';
 import { withChannelKey } from './channels/channel-keys.js';
+import { withMembersOutdated, withMembersResponse } from './channels/on-demand-members.js';
 import { renameDirect } from './accounts/direct-names.js';
 import { withoutErased, withoutOutdated } from './history/erasure.js';
 import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './history/excerpt.js';
@@ -70,6 +71,11 @@ function applyEvent(state, event) {
       return restore(state, event);
     case 'identity':
       return { ...state, nick: event.nick, ...event.offer };
+    case 'resumed':
+      // The server confirms after the replay which channels are still on demand.
+      return withMembersOutdated(state, ({ onDemand }) => onDemand !== null);
+    case 'membersLoaded':
+      return withMembersResponse(state, event);
     case 'sessionLost':
       return withoutMemberships({ ...withoutExcerpt(state), search: null });
     case 'line':
@@ -192,7 +198,7 @@ function withoutMemberships(state) {
     [...state.buffers].map(([key, buffer]) => {
       const behind = { ...buffer, catchingUp: buffer.kind !== 'server' };
       if (buffer.kind !== 'channel') return [key, behind];
-      return [key, { ...behind, joined: false, pendingJoin: buffer.joined || buffer.pendingJoin, members: new Map() }];
+      return [key, { ...behind, joined: false, pendingJoin: buffer.joined || buffer.pendingJoin, ...noMembers() }];
     }),
   );
   return { ...state, away: false, buffers };
@@ -221,11 +227,13 @@ export function gapKeys(state, target) {
 }
 
 function withGap(state, { target, oldest, now }) {
+  // A gap of direct messages may also hide that the user has left a channel.
+  const outdated = isChannel(target, state.support) ? state : withMembersOutdated(state, () => true);
   return gapKeys(state, target).reduce((next, key) => {
     const last = next.buffers.get(key)?.items.at(-1);
     const gap = gapItem(`gap:${oldest || now}`, last?.time ?? now, oldest);
     return addItem(next, key, key === SERVER ? { ...gap, final: true } : gap);
-  }, state);
+  }, outdated);
 }
 
 function withOutgoing(state, entry) {

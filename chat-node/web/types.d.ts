@@ -2,6 +2,7 @@
 
 import type { NotificationContent } from './notifications/notification-content.js';
 import type { Level, Version } from './notifications/notification-rule.js';
+import type { SortedMap } from './sorted-map.js';
 
 /**
  * An IRC line to send. `cost` is the number of commands that it counts as for the rate limit. `batch` contains the
@@ -105,21 +106,47 @@ export interface ChannelInfo {
   created: string;
 }
 
+export interface Member {
+  nick: string;
+  /** The mode letters of the member's ranks. */
+  modes: string;
+  account: string;
+  away: boolean;
+  /** In an on-demand channel: whether the latest response to MEMBERS without a prefix listed the member. */
+  isOnFirstPage?: boolean;
+  /** In an on-demand channel: whether a response to MEMBERS with a prefix listed the member. */
+  isSearchMatch?: boolean;
+}
+
+/** What is known about a channel for which the server sends no presence. */
+export interface OnDemand {
+  /** The number of members who are in the channel. */
+  count: number;
+  hasFirstPage: boolean;
+  /** The nick prefixes whose matches are cached, latest first. */
+  searches: string[];
+}
+
 export interface Buffer {
   id: symbol;
   name: string;
   kind: 'server' | 'channel' | 'direct';
   joined: boolean;
   pendingJoin: boolean;
-  members: Map<string, { nick: string; modes: string; account: string }>;
+  members: SortedMap<Member>;
+  needsMembers: boolean;
+  onDemand: OnDemand | null;
   /** Undefined until the server has described the channel. */
   info?: ChannelInfo;
-  /** The accounts that the server last listed as offline members. */
-  absent?: string[];
+  absent: SortedMap<string>;
   /** The offline members received so far, while a response is incomplete. */
   incomingAbsent?: string[];
   /** Whether only members with a rank can notify with `@here` and `@channel`. */
   restrictsBroadcasts?: boolean;
+  /** Whether members without a rank are hidden from each other. */
+  isAuditorium?: boolean;
+  away: string;
+  previousAway: string;
   items: Item[];
   loading: string;
   reloading: boolean;
@@ -231,11 +258,18 @@ export type Answer = (refusal: Refusal | null, batch?: Batch) => void;
 export interface Session {
   state(): State;
   isOnline(): boolean;
+  /** Like `isOnline`, but false until a resumed session has also received the lines that follow its replay. */
+  isCaughtUp(): boolean;
   dispatch(event: { type: string } & Record<string, unknown>): void;
   /** Sends a line. Returns false if there is no connection. */
   send(message: Message): boolean;
   /** Queues a request for the conversation `key` behind the user's own lines. The response includes `context`. */
   request(message: Message, key: string, context?: object): void;
+  /**
+   * Like `request`, for a response that ends with the command `last`. Calls `onResponse` once: with the response's
+   * lines, or with null after an error or a disconnect. The lines are not applied to the state.
+   */
+  collect(message: Message, key: string, last: string, onResponse: (lines: Line[] | null) => void): void;
   /** Sends a request. Calls `answer` once: with the response's first line or batch, or with an error on disconnect. */
   ask(message: Message, answer: Answer): void;
   /** Like `ask`, but returns a promise. */
@@ -251,6 +285,8 @@ export interface Session {
   /** Returns a number that increases with each new session and each new sign-in token. */
   signInRevision(): number;
   now(): number;
+  /** Returns a random number from 0 to 1. */
+  random(): number;
   setTimeout(callback: () => void, delay: number): unknown;
   clearTimeout(timer: unknown): void;
 }

@@ -1,18 +1,13 @@
-// Draws everything around the message log: conversations, title, people, connection status.
+// Draws everything around the message log: conversations, title, connection status.
 
-import { offlineMembers } from './channels/channel-info.js';
-import { h, screenReaderText, icon, reconcile, setText, tint } from './dom.js';
+import { h, screenReaderText, icon, reconcile, setText } from './dom.js';
 import { plainText } from './formatting.js';
-import { memberRanks } from './irc.js';
-import { rankOf, statusPrefix, sortMembers } from './members.js';
 import { conversationOrder, networkName } from './state.js';
 import { SERVER } from './conversations.js';
 import { isMuted } from './settings/preferences.js';
 import { unreadLabel } from './unread/unread.js';
 
-const MAX_PEOPLE_SHOWN = 1_000;
 const BANNER_AFTER_MS = 1_200;
-const RANK_NAMES = { q: 'Owners', a: 'Admins', o: 'Operators', h: 'Half-operators', v: 'With voice' };
 const PHASES = {
   idle: 'Not connected',
   connecting: 'Connecting…',
@@ -28,12 +23,11 @@ export class View {
   #chat;
   #actions;
   #tabs = new Map();
-  #people = new Map();
   #drawnState = null;
   #offlineSince = 0;
   #ticker = null;
 
-  /** `actions`: `{ select(key), close(key), openDirect(nick) }`. */
+  /** `actions`: `{ select(key), close(key) }`. */
   constructor(chat, actions) {
     this.#chat = chat;
     this.#actions = actions;
@@ -47,11 +41,6 @@ export class View {
     if (state.buffers !== last?.buffers || state.active !== last?.active || state.preferences !== last?.preferences) {
       this.#drawTabs(state);
       this.#drawTitle(state, buffer);
-    }
-    const before = last?.buffers.get(last.active);
-    const havePeopleChanged = ['members', 'absent', 'info', 'kind'].some((field) => buffer[field] !== before?.[field]);
-    if (havePeopleChanged || state.support !== last?.support) {
-      this.#drawPeople(state, buffer);
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
     setText(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick);
@@ -155,62 +144,6 @@ export class View {
     const mark = mentions > 0 ? `(${mentions}) ` : unread ? '• ' : '';
     document.title = `${mark}${server ? '' : `${buffer.name} – `}${networkName(state)}`;
     drawMenuBadge(mentions, unread);
-  }
-
-  #drawPeople(state, buffer) {
-    const members = sortMembers(buffer.members, state.support);
-    const ranks = memberRanks(state.support);
-    const wanted = [];
-    let lastRank = -1;
-    for (const member of members.slice(0, MAX_PEOPLE_SHOWN)) {
-      const rank = rankOf(member, state.support);
-      if (rank !== lastRank) {
-        lastRank = rank;
-        const count = members.filter((other) => rankOf(other, state.support) === rank).length;
-        const name = RANK_NAMES[ranks[rank]?.mode] ?? 'People';
-        wanted.push({ key: `rank ${rank}`, stamp: `${name} ${count}`, title: `${name} · ${count}` });
-      }
-      wanted.push({ key: `nick ${member.nick}`, stamp: `${member.modes} ${member.away} ${tint(member.nick)}`, member });
-    }
-    const rest = members.length - MAX_PEOPLE_SHOWN;
-    if (rest > 0) wanted.push({ key: 'rest', stamp: String(rest), title: `and ${rest} more` });
-    const offline = offlineMembers(buffer);
-    if (offline.length > 0) wanted.push({ key: 'offline', stamp: offline.length, title: `Offline · ${offline.length}` });
-    for (const nick of offline) wanted.push({ key: `offline ${nick}`, stamp: '', member: { nick, modes: '', offline: true } });
-    reconcile(byId('people-list'), this.#people, wanted, (entry) =>
-      entry.title ? h('h3', {}, entry.title) : this.#buildPerson(entry.member, state),
-    );
-    setText(byId('people-count'), members.length > 0 ? String(members.length) : '');
-    byId('open-people').setAttribute('aria-label', `People, ${members.length} here`);
-    byId('open-people').hidden = buffer.kind !== 'channel';
-  }
-
-  #buildPerson(member, state) {
-    const self = member.nick === state.nick;
-    const prefix = statusPrefix(member, state.support);
-    const rank =
-      prefix === ''
-        ? null
-        : screenReaderText(
-            `, ${RANK_NAMES[memberRanks(state.support).find((known) => known.prefix === prefix).mode] ?? prefix}`,
-          );
-    return h(
-      'button',
-      {
-        type: 'button',
-        class: `person${member.away ? ' away' : ''}${member.offline ? ' offline' : ''}`,
-        'data-nick': member.nick,
-        title: self ? 'This is you' : `Write to ${member.nick}`,
-        disabled: self,
-        onclick: () => (member.offline ? this.#actions.openDirect(member.nick) : this.#actions.choosePerson(member.nick)),
-      },
-      h('span', { class: 'person-sign', 'aria-hidden': 'true' }, prefix),
-      h('span', { class: `person-nick ${tint(member.nick)}` }, member.nick),
-      self ? h('span', { class: 'person-note' }, 'you') : null,
-      member.away ? h('span', { class: 'person-note' }, 'away') : null,
-      member.offline ? screenReaderText(', offline') : null,
-      rank,
-    );
   }
 
   #drawStatus(status) {

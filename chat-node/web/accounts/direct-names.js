@@ -6,13 +6,14 @@ import { fold } from '../irc.js';
 /** @import { Buffer, State } from '../types.js' */
 
 /**
- * Returns the account of a user who shares a channel with this user, or an empty string.
+ * Returns the account of a user who shares a live channel with this user, or an empty string. The cached members of
+ * on-demand channels are skipped, because their nicks may have passed to other users.
  * @param {State} state
  * @param {string} nick
  */
 export function accountOf({ buffers }, nick) {
-  for (const { members } of buffers.values()) {
-    const account = members.get(fold(nick))?.account;
+  for (const { members, onDemand } of buffers.values()) {
+    const account = onDemand ? '' : members.get(fold(nick))?.account;
     if (account) return account;
   }
   return '';

@@ -3,6 +3,7 @@
 
 import { addItem, keyOf, withBuffer } from '../conversations.js';
 import { fold } from '../irc.js';
+import { SortedMap } from '../sorted-map.js';
 
 /** @import { Buffer, ChannelInfo, State } from '../types.js' */
 
@@ -42,9 +43,26 @@ export function reduceChannelInfo(state, { params: [name = '', lifetime, maxAge,
 export function reduceAbsent(state, { params: [name = '', accounts = '*'] }) {
   return withBuffer(state, keyOf(name), (/** @type {Buffer} */ buffer) => {
     const received = buffer.incomingAbsent ?? [];
-    if (accounts === '*') return { ...buffer, absent: received, incomingAbsent: [] };
-    return { ...buffer, incomingAbsent: [...received, ...accounts.split(',')] };
+    if (accounts !== '*') return { ...buffer, incomingAbsent: [...received, ...accounts.split(',')] };
+    const absent = received.reduce((names, account) => names.with(fold(account), account), new SortedMap());
+    return { ...buffer, absent, incomingAbsent: [] };
   });
+}
+
+/**
+ * Removes a user from a channel's members, and updates the offline members if the user's account is known.
+ * @param {Buffer} buffer
+ * @param {string} key The user's nick in lower case.
+ * @param {{ account?: string, staysMember: boolean }} departure `account` is the one that the line reports.
+ *   `staysMember` is true for a QUIT, which leaves the channel in the account's channel list.
+ * @returns {Buffer}
+ */
+export function withDeparture(buffer, key, { account = buffer.members.get(key)?.account, staysMember }) {
+  if (buffer.kind !== 'channel') return buffer;
+  const onDemand = buffer.onDemand && { ...buffer.onDemand, count: Math.max(buffer.onDemand.count - 1, 1) };
+  const next = { ...buffer, members: buffer.members.without(key), onDemand };
+  if (!staysMember) return { ...next, absent: buffer.absent.without(account ? fold(account) : key) };
+  return account ? { ...next, absent: buffer.absent.with(fold(account), account) } : next;
 }
 
 /**
@@ -52,10 +70,10 @@ export function reduceAbsent(state, { params: [name = '', accounts = '*'] }) {
  * listed them are left out.
  * @param {Buffer} buffer
  */
-export function offlineMembers({ absent = [], members, joined, info }) {
-  if (!joined || info?.lifetime === 'temporary') return [];
+export function offlineMembers({ absent, members, joined, info }) {
+  if (!joined || absent.size === 0 || info?.lifetime === 'temporary') return [];
   const present = new Set([...members.values()].map(({ nick, account }) => fold(account || nick)));
-  return absent.filter((name) => !present.has(fold(name))).sort((a, b) => (fold(a) < fold(b) ? -1 : 1));
+  return [...absent.filter((_, key) => !present.has(key)).values()];
 }
 
 /**

@@ -4,6 +4,7 @@
 import { setText } from '../dom.js';
 import { byId, dialogById, fieldById, setError } from '../elements.js';
 import { RESTRICT_BROADCASTS_MODE, describeRetention, formatDuration } from './channel-info.js';
+import { AUDITORIUM_MODE } from './on-demand-members.js';
 
 /** @import { ChatClient } from '../chat-client.js' */
 /** @import { Buffer, ChannelInfo, State } from '../types.js' */
@@ -16,13 +17,19 @@ const LIFETIMES = {
   declared: { title: 'Permanent channel', text: 'It is part of this server’s configuration.' },
 };
 
+/** @type {{ id: string, mode: string, field: keyof Buffer }[]} */
+const MODE_CHECKBOXES = [
+  { id: 'restrict-broadcasts', mode: RESTRICT_BROADCASTS_MODE, field: 'restrictsBroadcasts' },
+  { id: 'auditorium', mode: AUDITORIUM_MODE, field: 'isAuditorium' },
+];
+
 export class ChannelView {
   #chat;
   #dialog = dialogById('channel-dialog');
   /** @type {Set<symbol>} IDs of the buffers whose notice the user has dismissed. */
   #dismissed = new Set();
-  /** Whether a change of the checkbox awaits the server's response. Until then, rendering keeps the user's choice. */
-  #isChangePending = false;
+  /** @type {Set<string>} IDs of the checkboxes whose change awaits the server's response. Rendering skips them. */
+  #pendingChanges = new Set();
 
   /**
    * @param {ChatClient} chat
@@ -46,7 +53,7 @@ export class ChannelView {
         else openSignIn();
       });
     }
-    byId('restrict-broadcasts').addEventListener('change', () => this.#restrictBroadcasts());
+    for (const { id, mode } of MODE_CHECKBOXES) byId(id).addEventListener('change', () => this.#changeMode(id, mode));
   }
 
   /** @param {State} state */
@@ -71,9 +78,12 @@ export class ChannelView {
     setText(byId('channel-lifetime'), title);
     setText(byId('channel-retention'), describeRetention(info));
     byId('broadcasts-section').hidden = !('chatroom.dev/NOTIFY' in state.support);
-    const checkbox = fieldById('restrict-broadcasts');
-    checkbox.disabled = !this.#chat.hasRank('o');
-    if (!this.#isChangePending) checkbox.checked = Boolean(buffer.restrictsBroadcasts);
+    byId('auditorium-section').hidden = !state.support.CHANMODES?.includes(AUDITORIUM_MODE);
+    for (const { id, field } of MODE_CHECKBOXES) {
+      const checkbox = fieldById(id);
+      checkbox.disabled = !this.#chat.hasRank('o');
+      if (!this.#pendingChanges.has(id)) checkbox.checked = Boolean(buffer[field]);
+    }
   }
 
   get #buffer() {
@@ -87,11 +97,15 @@ export class ChannelView {
     return { advice: '', action: this.#chat.hasAccount ? 'Keep channel' : 'Sign in to keep it' };
   }
 
-  #restrictBroadcasts() {
-    this.#isChangePending = true;
-    const change = `${fieldById('restrict-broadcasts').checked ? '+' : '-'}${RESTRICT_BROADCASTS_MODE}`;
+  /**
+   * @param {string} id The ID of the mode's checkbox.
+   * @param {string} mode
+   */
+  #changeMode(id, mode) {
+    this.#pendingChanges.add(id);
+    const change = `${fieldById(id).checked ? '+' : '-'}${mode}`;
     this.#chat.changeMode(change, (/** @type {{ text: string } | null} */ refusal) => {
-      this.#isChangePending = false;
+      this.#pendingChanges.delete(id);
       setError('channel-error', refusal?.text ?? '');
       if (refusal) this.render(this.#chat.state);
     });

@@ -5,6 +5,8 @@ import { h, setText } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit, setStatus } from '../elements.js';
 import { fold } from '../irc.js';
 import { offlineMembers } from './channel-info.js';
+import { MemberSearch } from './member-search.js';
+import { memberCount } from './on-demand-members.js';
 
 /** @import { ChatClient } from '../chat-client.js' */
 /** @import { Refusal, State } from '../types.js' */
@@ -21,13 +23,18 @@ export class EntryDialogs {
   #refusedChannels = [];
   /** @type {string[]} The users to suggest for an invitation. */
   #suggestions = [];
+  #memberSearch;
 
   /** @param {ChatClient} chat */
   constructor(chat) {
     this.#chat = chat;
+    this.#memberSearch = new MemberSearch(chat.session);
     byId('open-invite').addEventListener('click', () => this.#openInvite());
     onSubmit('invite-form', () => this.#invite());
-    byId('invite-nick').addEventListener('input', () => this.#drawSuggestions());
+    byId('invite-nick').addEventListener('input', () => {
+      this.#drawSuggestions();
+      this.#searchInvitee();
+    });
     onSubmit('limit-form', () => {
       dialogById('limit-dialog').close();
       chat.join(this.#refusedChannels, [], { keep: false });
@@ -63,18 +70,36 @@ export class EntryDialogs {
 
   #openInvite() {
     const { buffers, active } = /** @type {State} */ (this.#chat.state);
+    this.#collectSuggestions();
+    setText(byId('invite-title'), `Invite to ${buffers.get(active)?.name}`);
+    fieldById('invite-nick').value = '';
+    this.#drawSuggestions();
+    setStatus('invite-note', '');
+    dialogById('invite-dialog').showModal();
+    byId('invite-nick').focus();
+  }
+
+  #collectSuggestions() {
+    const { buffers, active } = /** @type {State} */ (this.#chat.state);
     const here = buffers.get(active);
     const known = [...buffers.values()].flatMap((buffer) => {
       const present = [...buffer.members.values()].map(({ nick }) => nick);
       return buffer.kind === 'direct' ? [buffer.name] : [...present, ...offlineMembers(buffer)];
     });
     this.#suggestions = [...new Set(known)].filter((nick) => !here?.members.has(fold(nick))).sort();
-    setText(byId('invite-title'), `Invite to ${here?.name}`);
-    fieldById('invite-nick').value = '';
-    this.#drawSuggestions();
-    setStatus('invite-note', '');
-    dialogById('invite-dialog').showModal();
-    byId('invite-nick').focus();
+  }
+
+  /** Searches the largest other on-demand channel for the last name in the field, to suggest its members too. */
+  #searchInvitee() {
+    const { buffers, active } = /** @type {State} */ (this.#chat.state);
+    const others = [...buffers].filter(([key, { onDemand }]) => onDemand && key !== active);
+    const [largest] = others.sort(([, a], [, b]) => memberCount(b) - memberCount(a));
+    if (!largest) return;
+    const typed = fieldById('invite-nick').value.split(NAME_SEPARATORS).at(-1) ?? '';
+    this.#memberSearch.start(largest[0], typed, () => {
+      this.#collectSuggestions();
+      this.#drawSuggestions();
+    });
   }
 
   /** Suggests completions of the last name. An option replaces the whole field, so it repeats the earlier names. */

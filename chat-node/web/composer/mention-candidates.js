@@ -2,8 +2,10 @@
 
 import { isBroadcastRestricted, offlineMembers } from '../channels/channel-info.js';
 import { fold } from '../irc.js';
+import { isHook } from '../messages/authors.js';
+import { isMessage } from '../messages/shown-items.js';
 
-/** @import { State } from '../types.js' */
+/** @import { Buffer, State } from '../types.js' */
 /** @typedef {{ name: string, note: string, isBroadcast?: boolean }} Candidate */
 
 const MAX_RECENT_AUTHORS = 20;
@@ -15,7 +17,8 @@ const BROADCASTS = [
 
 /**
  * Returns whom the user can mention in the open conversation: recent authors first, then the other users who
- * are present, offline members, and finally `@here` and `@channel`.
+ * are present, offline members, and finally `@here` and `@channel`. For an on-demand channel, the members
+ * are those that the server has recently listed.
  * @param {State} state
  * @returns {Candidate[]}
  */
@@ -23,24 +26,39 @@ export function mentionCandidates(state) {
   const buffer = state.buffers.get(state.active);
   if (!buffer || buffer.kind === 'server') return [];
   if (buffer.kind === 'direct') return [{ name: buffer.name, note: '' }];
-  const others = new Map(buffer.members);
-  others.delete(fold(state.nick));
-  /** @type {Set<string>} */
-  const authors = new Set();
-  for (let index = buffer.items.length - 1; index >= 0 && authors.size < MAX_RECENT_AUTHORS; index -= 1) {
-    const member = others.get(fold(buffer.items[index].from ?? ''));
-    if (member) authors.add(member.nick);
-  }
-  const nicks = [...others.values()].map(({ nick }) => nick).sort();
-  const renamed = [...others.values()].flatMap(({ nick, account }) =>
+  const others = [...buffer.members.without(fold(state.nick)).values()];
+  const authors = recentAuthors(buffer, state.nick);
+  const nicks = others.map(({ nick }) => nick).filter((nick) => !authors.has(fold(nick)));
+  const offline = offlineMembers(buffer).filter((name) => !authors.has(fold(name)));
+  const renamed = others.flatMap(({ nick, account }) =>
     account && !buffer.members.has(fold(account)) ? [{ name: account, note: `online as ${nick}` }] : [],
   );
   return [
-    ...[...new Set([...authors, ...nicks])].map((name) => ({ name, note: '' })),
+    ...[...authors.values(), ...nicks].map((name) => ({ name, note: '' })),
     ...renamed,
-    ...offlineMembers(buffer).map((name) => ({ name, note: 'offline' })),
+    ...offline.map((name) => ({ name, note: 'offline' })),
     ...(isBroadcastRestricted(state) ? [] : BROADCASTS),
   ];
+}
+
+/**
+ * Returns the nicks of the latest authors other than the user, by key. In a live channel, authors who have left are
+ * skipped.
+ * @param {Buffer} buffer
+ * @param {string} ownNick
+ */
+function recentAuthors({ items, members, onDemand }, ownNick) {
+  /** @type {Map<string, string>} */
+  const authors = new Map();
+  for (let index = items.length - 1; index >= 0 && authors.size < MAX_RECENT_AUTHORS; index -= 1) {
+    const item = items[index];
+    const { from = '', self, ignored } = item;
+    const key = fold(from);
+    const mayBeMember = onDemand && isMessage(item) && !self && !ignored && !isHook(from);
+    const nick = members.get(key)?.nick ?? (mayBeMember ? from : '');
+    if (nick !== '' && key !== fold(ownNick) && !authors.has(key)) authors.set(key, nick);
+  }
+  return authors;
 }
 
 /**

@@ -1,14 +1,20 @@
 // The nick autocomplete list that opens when the user types “@” in the message field.
 
+import { MemberSearch } from '../channels/member-search.js';
 import { h, tint } from '../dom.js';
 import { byId } from '../elements.js';
 import { fold } from '../irc.js';
+import { mentionCandidates } from './mention-candidates.js';
 
+/** @import { Session } from '../types.js' */
 /** @import { Candidate } from './mention-candidates.js' */
 
 const MAX_OPTIONS = 6;
+const CLOSING_KEYS = ['Escape', 'ArrowLeft', 'ArrowRight', 'Home', 'End'];
 
 export class MentionList {
+  #session;
+  #search;
   #field;
   #replace;
   #list = byId('mentions');
@@ -17,10 +23,13 @@ export class MentionList {
   #selected = 0;
 
   /**
+   * @param {Session} session
    * @param {HTMLTextAreaElement} field
    * @param {(text: string, caret: number) => void} replace Sets the text of the field.
    */
-  constructor(field, replace) {
+  constructor(session, field, replace) {
+    this.#session = session;
+    this.#search = new MemberSearch(session);
     this.#field = field;
     this.#replace = replace;
     field.addEventListener('blur', () => this.close());
@@ -29,16 +38,16 @@ export class MentionList {
     this.#list.addEventListener('mousedown', (event) => event.preventDefault());
   }
 
-  /** @param {() => Candidate[]} candidates Returns the names to suggest, best candidate first. */
-  update(candidates) {
-    const typed = this.#typedPrefix();
-    const matching = typed === undefined ? [] : candidates().filter(({ name }) => fold(name).startsWith(fold(typed)));
-    this.#options = matching.slice(0, MAX_OPTIONS);
-    this.#selected = 0;
-    this.#draw();
+  /** Suggests names for the mention at the caret. In an on-demand channel, the server's matches are added later. */
+  update() {
+    this.#suggest();
+    this.#search.start(this.#session.state().active, this.#typedPrefix() ?? '', () => {
+      this.#suggest(this.#options[this.#selected]?.name);
+    });
   }
 
   close() {
+    this.#search.cancel();
     this.#options = [];
     this.#draw();
   }
@@ -49,6 +58,7 @@ export class MentionList {
    */
   handleKey({ key, shiftKey }) {
     const count = this.#options.length;
+    if (count === 0 && CLOSING_KEYS.includes(key)) this.close();
     if (count === 0 || shiftKey) return false;
     if (key === 'ArrowUp' || key === 'ArrowDown') {
       this.#selected = (this.#selected + (key === 'ArrowUp' ? count - 1 : 1)) % count;
@@ -56,10 +66,21 @@ export class MentionList {
     } else if (key === 'Enter' || key === 'Tab') {
       this.#choose(this.#options[this.#selected].name);
     } else {
-      if (['Escape', 'ArrowLeft', 'ArrowRight', 'Home', 'End'].includes(key)) this.close();
+      if (CLOSING_KEYS.includes(key)) this.close();
       return key === 'Escape';
     }
     return true;
+  }
+
+  /** @param {string} [selectedName] The option that stays selected if it is still suggested. */
+  #suggest(selectedName) {
+    const typed = this.#typedPrefix();
+    const candidates = typed === undefined ? [] : mentionCandidates(this.#session.state());
+    const prefix = fold(typed ?? '');
+    this.#options = candidates.filter(({ name }) => fold(name).startsWith(prefix)).slice(0, MAX_OPTIONS);
+    const selected = this.#options.findIndex(({ name }) => name === selectedName);
+    this.#selected = Math.max(selected, 0);
+    this.#draw();
   }
 
   /** Returns the text between the “@” and the caret, or undefined if the caret is not in a mention. */

@@ -83,7 +83,7 @@ export class TypingSender {
     const buffer = buffers.get(active);
     clearTimeout(this.#timer);
     if (!buffer?.joined || buffer.kind === 'server' || isService(buffer.name)) return;
-    if (!caps.has('draft/event-playback') || buffer.members.size > MAX_MEMBERS) return;
+    if (!caps.has('draft/event-playback') || buffer.onDemand || buffer.members.size > MAX_MEMBERS) return;
     const wait = this.#sentAt + SEND_INTERVAL_MS - now();
     if (/^\s*[^\s/]/.test(text)) {
       if (wait <= 0) this.#send(buffer.name, 'active');

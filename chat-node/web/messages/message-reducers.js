@@ -105,6 +105,9 @@ function opensConversation({ nick, support }, name, { kind, channel, ignored, so
 /**
  * Replaces a pending outgoing item with the server's echo. The item keeps its key, so its DOM element is
  * reused.
+ *
+ * Also clears the recipient's away message, because a user who shares no live channel sends no AWAY on returning.
+ * If the recipient is still away, 301 follows the echo of a PRIVMSG.
  * @param {State} state
  * @param {string} key
  * @param {Item} item
@@ -112,10 +115,12 @@ function opensConversation({ nick, support }, name, { kind, channel, ignored, so
  */
 function withEcho(state, key, item, id) {
   const outgoing = `out:${id}`;
+  const isPrivmsg = item.kind === 'message' || item.kind === 'action';
   const waited = state.buffers.get(key)?.items.some((known) => known.key === outgoing);
   const next = withBuffer(state, key, (/** @type {Buffer} */ buffer) => ({
     ...buffer,
     items: buffer.items.filter((known) => known.key !== outgoing),
+    ...(isPrivmsg && { away: '', previousAway: buffer.away }),
   }));
   return addItem(next, key, { ...item, key: waited ? outgoing : item.key, id });
 }

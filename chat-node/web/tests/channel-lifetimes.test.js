@@ -78,10 +78,34 @@ test('a room without kept channels registers the channel, and the response is sh
   assert.equal(page.buffer('*').unread, 0);
 });
 
-test('members who disconnect are listed and completed, after one request', () => {
+test('a departure updates the offline members without a request', () => {
   const page = inChannel('kept');
-  page.deliver(':ben!b@h JOIN #inc ben :Ben', ':ben!b@h QUIT :Bye', ':bea!b@h QUIT :Bye');
-  assert.equal(page.sent('CHANNELINFO').length, 1);
+  page.deliver(':s ABSENT #inc cy,dan', ':s ABSENT #inc *');
+  page.deliver(':oncall!b@h JOIN #inc ben :Ben', ':cy!c@h JOIN #inc cy :Cy', ':gus!g@h JOIN #inc * :Gus');
+  page.deliver(':oncall!b@h QUIT :Bye', '@account=Bea :bea!b@h QUIT :Bye', ':gus!g@h QUIT :Bye', ':cy!c@h PART #inc');
+  assert.deepEqual(offlineMembers(page.buffer('#inc')), ['Bea', 'ben', 'dan']);
+  assert.deepEqual(page.sent('CHANNELINFO'), []);
+});
+
+test('the offline members are refreshed rarely, and only while the page is visible', () => {
+  const page = inChannel('kept');
+  const requestsWithin = (minutes) => {
+    for (let minute = 0; minute < minutes; minute += 1) {
+      page.deliver(':s PONG s :alive');
+      page.server.advance(60_000);
+    }
+    return page.sent('CHANNELINFO').length;
+  };
+  assert.deepEqual([requestsWithin(4), requestsWithin(6)], [0, 1]);
+  page.chat.setVisible(false);
+  assert.equal(requestsWithin(30), 0);
+  page.chat.setVisible(true);
+  assert.equal(requestsWithin(1), 1);
+});
+
+test('offline members are listed and completed', () => {
+  const page = inChannel('kept');
+  page.deliver(':bea!b@h QUIT :Bye');
   page.deliver(':s ABSENT #inc ben', ':s ABSENT #inc Bea,cy', ':s ABSENT #inc *');
   assert.deepEqual(complete(page, 'hi @be'), ['hi @Bea ', 'hi @ben ']);
   page.deliver(':oncall!b@h JOIN #inc ben :Ben');

@@ -104,9 +104,9 @@ test('a reload resumes the session, reloads the channels, continues the ids and 
   const asked = page.server.socket.takeWritten();
   assert.deepEqual(
     asked.map((each) => parseLine(each).command),
-    ['PING', 'NAMES', 'TOPIC', 'CHATHISTORY', 'PRIVMSG'],
+    ['PING', 'TOPIC', 'CHATHISTORY', 'PRIVMSG', 'NAMES'],
   );
-  assert.equal(idOf(asked.at(-1)), idOf(line));
+  assert.equal(idOf(asked.at(-2)), idOf(line));
   page.chat.submit('next');
   assert.ok(Number(idOf(page.server.socket.takeWritten()[0])) > Number(idOf(line)));
 });
@@ -279,6 +279,7 @@ test('a gap of direct messages is marked in all direct conversations, and their 
   const caps = 'batch labeled-response draft/chathistory chatroom.dev/resume';
   server.socket.deliver(`:s CAP * LS :${caps}`, `:s CAP * ACK :${caps}`, ':s RESUME SUCCESS ann', ':s RESUME TOKEN T2');
   server.socket.deliver(':s RESUME GAP ann s2-80', ':s BATCH +r chatroom.dev/resume', ':s BATCH -r');
+  server.socket.deliver(':s PONG s :resumed');
   assert.equal(items('bob').at(-1).kind, 'gap');
   assert.equal(items('*').at(-1).kind, 'gap');
   assert.ok(!items().some((item) => item.kind === 'gap'));
@@ -449,10 +450,10 @@ test('after a reload with many channels, a message is sent at once and the open 
   chat.submit('hello');
   assert.deepEqual(server.socket.takeCommands(), ['PRIVMSG']);
   server.advance(1_000);
-  assert.match(server.socket.takeWritten()[2], /CHATHISTORY LATEST #c50 /);
+  assert.match(server.socket.takeWritten()[1], /CHATHISTORY LATEST #c50 /);
   chat.close('#c59');
   server.advance(50_000);
-  assert.equal(server.socket.takeCommands().filter((command) => command === 'CHATHISTORY').length, 55);
+  assert.equal(server.socket.takeCommands().filter((command) => command === 'CHATHISTORY').length, 53);
 });
 
 test('the owner of an account whose session has ended is asked for the password', () => {

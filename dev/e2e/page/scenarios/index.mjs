@@ -18,6 +18,7 @@ import * as identityProvider from './identity-provider.mjs';
 import * as incident from './incident.mjs';
 import * as jumps from './jumps.mjs';
 import * as keptChannels from './kept-channels.mjs';
+import * as largeChannels from './large-channels.mjs';
 import * as longMessages from './long-messages.mjs';
 import * as lostEcho from './lost-echo.mjs';
 import * as manyChannels from './many-channels.mjs';
@@ -71,6 +72,7 @@ export const scenarios = [
   services,
   withoutTls,
   manyChannels,
+  largeChannels,
   proxy,
   identityProvider,
   moderation,

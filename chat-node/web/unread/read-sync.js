@@ -11,6 +11,11 @@ import { readTime, unreadMessages } from './unread.js';
  * Minimum interval between updates of read markers. Updates are batched because the room persists each one.
  */
 const MARK_READ_INTERVAL_MS = 3_000;
+/**
+ * Upper bound of the additional random delay in an on-demand channel, per member. However large the channel is, its
+ * readers then write about 1,000 markers per second.
+ */
+const MARK_READ_JITTER_MS_PER_MEMBER = 2;
 /** Delay of a read marker that cancels a push. The server waits five seconds for it, from the time of the message. */
 const URGENT_MARK_READ_DELAY_MS = 500;
 
@@ -25,6 +30,8 @@ export class ReadSync {
   /** @type {unknown} */
   #timer = null;
   #isUrgent = false;
+  /** Whether the timer has the long delay of an on-demand channel. */
+  #isDelayed = false;
 
   /** @param {Session} session */
   constructor(session) {
@@ -47,10 +54,11 @@ export class ReadSync {
     if (!buffer || !isInView(state, state.active)) return;
     if (buffer.kind === 'server' || !this.isKept || isService(buffer.name)) return;
     if (!this.#isAhead(buffer, buffer.readUpTo)) return;
-    this.#schedule(this.#dirty, buffer);
+    this.#schedule(this.#dirty, buffer, buffer.onDemand?.count ?? 0);
     if (this.#isUrgent || !(VAPID in state.support)) return;
     if (unreadMessages(buffer, this.#reportedTime(buffer)).some(({ notifies }) => notifies)) {
       this.#isUrgent = true;
+      this.#isDelayed = false;
       this.#session.clearTimeout(this.#timer);
       this.#timer = this.#session.setTimeout(() => this.flush(), URGENT_MARK_READ_DELAY_MS);
     }
@@ -64,7 +72,7 @@ export class ReadSync {
   noteLine({ command, params: [name = '', marker] }) {
     if (command !== 'MARKREAD' || marker !== '*' || !this.isKept) return;
     const buffer = this.#session.state().buffers.get(keyOf(name));
-    if (buffer?.kind === 'channel') this.#schedule(this.#unmarked, buffer);
+    if (buffer?.kind === 'channel') this.#schedule(this.#unmarked, buffer, 0);
   }
 
   /**
@@ -85,6 +93,7 @@ export class ReadSync {
     this.#session.clearTimeout(this.#timer);
     this.#timer = null;
     this.#isUrgent = false;
+    this.#isDelayed = false;
     if (!this.isKept) return;
     for (const [key, buffer] of this.#session.state().buffers) {
       const time = readTime(buffer);
@@ -119,9 +128,15 @@ export class ReadSync {
   /**
    * @param {Set<symbol>} due
    * @param {Buffer} buffer
+   * @param {number} readerCount The number of members whose markers must be spread over time, or 0.
    */
-  #schedule(due, { id }) {
+  #schedule(due, { id }, readerCount) {
     due.add(id);
-    this.#timer ??= this.#session.setTimeout(() => this.flush(), MARK_READ_INTERVAL_MS);
+    const canKeepTimer = this.#timer !== null && (readerCount > 0 || !this.#isDelayed);
+    if (canKeepTimer) return;
+    this.#session.clearTimeout(this.#timer);
+    this.#isDelayed = readerCount > 0;
+    const jitter = this.#isDelayed ? this.#session.random() * readerCount * MARK_READ_JITTER_MS_PER_MEMBER : 0;
+    this.#timer = this.#session.setTimeout(() => this.flush(), MARK_READ_INTERVAL_MS + jitter);
   }
 }

@@ -16,7 +16,7 @@
 //! - Texts that decide the effect of older entries: `compatibility.rs`.
 //! - Session resume: `replay/mod.rs`, `replay_buffer.rs`, `nick_history.rs`.
 //! - Memory-efficient maps: `small_map.rs`, `shared_map.rs`.
-//! - A counter with which tests detect quadratic behaviour: `work.rs`.
+//! - A counter with which tests detect quadratic behaviour: `visits.rs`.
 
 pub mod channels;
 mod clock;
@@ -35,7 +35,7 @@ pub mod replay_buffer;
 mod shared_map;
 mod small_map;
 pub mod snapshot;
-pub mod work;
+pub mod visits;
 
 use chat_entry::shared_text;
 pub use chat_entry::{command, entry, hint, history_share, ids, leadership, planted_bug, settings};

@@ -17,7 +17,7 @@ use crate::{
     event::{Event, EventKind},
     ids::{AccountNumber, ChannelId, Position, ShardId, UserId},
     snapshot::RestoreError,
-    work,
+    visits,
 };
 
 /// Maximum number of events in a shard's replay buffer, regardless of the resume window.
@@ -472,7 +472,7 @@ impl ReplayBuffer {
                 }
             });
         }
-        work::count(audiences.len() + positions.len());
+        visits::record(audiences.len() + positions.len());
         let first = self.oldest.max(Position(position.0 + 1));
         let found = positions.range(first..).map(|position| {
             let slot = self.slot_after(*position) - 1;

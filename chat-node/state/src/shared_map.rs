@@ -124,7 +124,7 @@ impl<K, V> SharedMap<K, V> {
 impl<V> SharedMap<Arc<str>, V> {
     /// Returns the values of the keys that start with `prefix`.
     pub(crate) fn values_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &V> {
-        let entries = self.iter_from(move |key| &**key < prefix).inspect(|_| crate::work::count(1));
+        let entries = self.iter_from(move |key| &**key < prefix).inspect(|_| crate::visits::record(1));
         entries.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, value)| value)
     }
 }

@@ -11,7 +11,7 @@ thread_local! {
 
 /// Records that the current thread visits `items` members, connections, accounts or events.
 #[inline]
-pub fn count(items: usize) {
+pub fn record(items: usize) {
     if cfg!(debug_assertions) {
         VISITED_ITEMS.set(VISITED_ITEMS.get() + items as u64);
     }

@@ -37,7 +37,7 @@ use chat_state::{
     directory::{Directory, Tolerance},
     entry::Request,
     history_share::HistoryShare,
-    ids::{Generation, Incarnation, Index, MemberId, Position, SessionId, ShardId},
+    ids::{Generation, Incarnation, Index, MemberId, Position, SessionId, ShardId, UserId},
     leadership::Leadership,
     planted_bug,
     replay_buffer::ReplayBudget,
@@ -69,9 +69,9 @@ pub use self::deletions::DeletionRules;
 /// feature level 5), an idle shard therefore gets a no-op entry at this interval.
 const DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// Maximum number of quitting users that [`BackgroundJobs::run`] examines. It is called after every batch of the log,
-/// so examining all of them would take quadratic time when a crowd leaves. [`BackgroundJobs::tick`] examines the rest.
-const MAX_CLOSING_USERS_PER_RUN: usize = 1_024;
+/// Maximum number of quitting users that [`BackgroundJobs::run`] removes at a time. It is called in every iteration of
+/// the event loop, so examining all of them would take quadratic time when a crowd leaves.
+const MAX_CLOSING_USERS_PER_RUN: usize = 512;
 
 /// How the settings in this node's configuration file get their revision number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +112,8 @@ pub struct BackgroundJobs {
     requested_at: BTreeMap<Job, u64>,
     /// The monotonic time at which each session was first seen without a connection.
     detached_since: BTreeMap<(SessionId, Generation), u64>,
+    /// The quitting user with the lowest ID at the previous tick.
+    first_closing_user: Option<UserId>,
     /// For each pair of source and destination shard, the point up to which copies of direct messages have
     /// been requested.
     copy_cursors: BTreeMap<(ShardId, ShardId), CopyCursor>,
@@ -183,6 +185,7 @@ impl BackgroundJobs {
             is_storage_full: false,
             requested_at: BTreeMap::new(),
             detached_since: BTreeMap::new(),
+            first_closing_user: None,
             copy_cursors: BTreeMap::new(),
             scanned_to: BTreeMap::new(),
             last_entries: BTreeMap::new(),
@@ -349,6 +352,7 @@ impl BackgroundJobs {
         announce_incarnation(room, incarnation, &mut job_requests);
         if self.leadership.is_leader {
             self.run_leader_jobs(room, incarnation, is_initialized, &mut job_requests);
+            self.remove_blocked_closing_users(room, &mut job_requests);
         }
         requests.append(&mut job_requests.requests);
         self.requested_at = requested_at;
@@ -431,6 +435,18 @@ impl BackgroundJobs {
         }
     }
 
+    /// Removes the quitting users that [`Self::run`] does not reach, if it has not got past its first user since the
+    /// previous tick. A shard that rejects writes then does not delay the users of other shards.
+    fn remove_blocked_closing_users(&mut self, room: &RoomView, job_requests: &mut JobRequests<'_>) {
+        let directory = room.replicas.directory();
+        let first = directory.closing().next().map(|(user, _)| user);
+        if std::mem::replace(&mut self.first_closing_user, first) == first {
+            for (user, closing) in directory.closing().skip(MAX_CLOSING_USERS_PER_RUN) {
+                remove_closing_user(room, user, closing, job_requests);
+            }
+        }
+    }
+
     /// Runs the periodic cleanup jobs that only the leader performs.
     fn run_leader_jobs(
         &self,
@@ -442,9 +458,6 @@ impl BackgroundJobs {
         let now = job_requests.now;
         let directory = room.replicas.directory();
         let shards = room.replicas.channels();
-        for (user, closing) in directory.closing().skip(MAX_CLOSING_USERS_PER_RUN) {
-            remove_closing_user(room, user, closing, job_requests);
-        }
         for user in directory.expired_absent_users(now.unix_ms) {
             let command = Command::Directory(DirectoryCommand::CloseAbsentUser { user });
             job_requests.request_once(Job::EndAbsence(user), ShardId::DIRECTORY, command);

@@ -54,18 +54,21 @@ pub(crate) struct JobRequests<'a> {
 }
 
 impl JobRequests<'_> {
-    /// Queues `command` for `shard`, unless `job` was already requested within [`RETRY_AFTER_MS`].
+    /// Returns whether `job` was requested within [`RETRY_AFTER_MS`].
+    pub(super) fn is_pending(&self, job: &Job) -> bool {
+        self.requested_at
+            .get(job)
+            .is_some_and(|at_ms| self.now.monotonic_ms.saturating_sub(*at_ms) < RETRY_AFTER_MS)
+    }
+
+    /// Queues `command` for `shard`, unless `job` is [pending](Self::is_pending).
     pub(super) fn request_once(&mut self, job: Job, shard: ShardId, command: Command) {
-        let now = self.now.monotonic_ms;
-        match self.requested_at.get(&job) {
-            Some(requested_at) if now.saturating_sub(*requested_at) < RETRY_AFTER_MS => {}
-            _ => {
-                self.requested_at.insert(job, now);
-                self.requests.push((
-                    shard,
-                    Request { origin: None, directory_position: self.directory_position, command },
-                ));
-            }
+        if !self.is_pending(&job) {
+            self.requested_at.insert(job, self.now.monotonic_ms);
+            self.requests.push((
+                shard,
+                Request { origin: None, directory_position: self.directory_position, command },
+            ));
         }
     }
 }

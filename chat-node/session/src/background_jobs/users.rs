@@ -34,10 +34,13 @@ pub(super) fn remove_closing_user(
     closing: &ClosingUser,
     job_requests: &mut JobRequests<'_>,
 ) {
+    if job_requests.is_pending(&Job::ReleaseNick(user)) {
+        return;
+    }
     let mut forgotten = Vec::new();
     for shard in &closing.user.shards {
-        match room.replicas.shard(*shard).forgotten_user(user) {
-            Some(mark) => forgotten.push((*shard, mark.at)),
+        match room.replicas.shard(*shard).removal_position(user, closing.at) {
+            Some(at) => forgotten.push((*shard, at)),
             None => {
                 let (prefix, reason) = (Arc::clone(&closing.user.prefix), closing.reason.clone());
                 let (directory, level) = (room.replicas.directory(), room.replicas.shard(*shard).level());

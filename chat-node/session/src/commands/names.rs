@@ -24,6 +24,10 @@ use crate::{
 /// Length of an `RPL_NAMREPLY` line without the server name, the client's nick, the channel name and the list.
 const LINE_OVERHEAD_BYTES: usize = 12;
 
+/// Generous estimates of the size of a nick, and of a `nick!user@host` with a hidden host.
+const TYPICAL_NICK_BYTES: usize = 16;
+const TYPICAL_PREFIX_BYTES: usize = 64;
+
 pub(crate) fn handle_names(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let Some(names) = line.params.non_empty(0) else {
         cx.send_numeric(numeric::RPL_ENDOFNAMES, &["*"]);
@@ -55,13 +59,15 @@ fn wants_implicit_names(connection: &Connection) -> bool {
     !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames)
 }
 
-/// Returns the typical size of one member's entry in the list that `connection` receives when it joins `channel`, which
-/// is `None` if it does not exist yet. Returns `None` if the list does not grow with the channel.
+/// Estimates the bytes per member in the implicit NAMES reply of `channel`, which is `None` for a new channel. Returns
+/// `None` if that reply does not grow with the channel.
 pub(super) fn typical_entry_bytes(connection: &Connection, channel: Option<&Channel>) -> Option<usize> {
     let grows_with_channel = wants_implicit_names(connection)
         && !connection.has(Capability::Members)
         && !channel.is_some_and(Channel::is_auditorium);
-    grows_with_channel.then(|| if connection.has(Capability::UserhostInNames) { 64 } else { 16 })
+    grows_with_channel.then(|| {
+        if connection.has(Capability::UserhostInNames) { TYPICAL_PREFIX_BYTES } else { TYPICAL_NICK_BYTES }
+    })
 }
 
 /// Sends the NAMES reply for a channel. The member list is omitted if the channel is hidden from the user.
@@ -103,7 +109,7 @@ impl NamesWriter<'_> {
         let (directory, channel) = (self.room.replicas.directory(), self.channel);
         let own = channel.member(requester);
         let flow = if channel.is_auditorium() {
-            self.add_members(channel.ranked_members_and(requester), own.is_some())
+            self.add_members(channel.auditorium_members_for(requester), own.is_some())
         } else if channel.is_large() && own.is_some() {
             let (cache, format) = (&self.room.names_cache, self.format);
             cache.for_each_page(directory, channel, format, |entries| self.add_entries(entries))

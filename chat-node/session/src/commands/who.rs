@@ -125,7 +125,7 @@ fn who_entries_of_channel<'a>(
             let members: Box<dyn Iterator<Item = _>> = if channel.shows_all_members_to(requester) {
                 Box::new(channel.members.iter())
             } else {
-                Box::new(channel.ranked_members_and(requester))
+                Box::new(channel.auditorium_members_for(requester))
             };
             members.take_while(|_| budget.try_spend(WorkBudget::SCAN_COST)).filter_map(move |(id, member)| {
                 let user = replicas.directory().user(id)?;

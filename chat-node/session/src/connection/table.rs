@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chat_state::{
     ids::{ChannelId, SessionId, UserId},
-    work,
+    visits,
 };
 
 use crate::{
@@ -167,14 +167,14 @@ impl Connections {
     /// Returns the connections of a channel's members.
     pub(crate) fn of_channel(&self, channel: ChannelId) -> &[ConnectionId] {
         let connections = self.by_channel.get(&channel).map_or(&[][..], Subscribers::all);
-        work::count(connections.len());
+        visits::record(connections.len());
         connections
     }
 
     /// Returns those connections of a channel's members that do not request members on demand.
     pub(crate) fn with_live_lists(&self, channel: ChannelId) -> &[ConnectionId] {
         let connections = self.by_channel.get(&channel).map_or(&[][..], Subscribers::with_live_lists);
-        work::count(connections.len());
+        visits::record(connections.len());
         connections
     }
 

@@ -27,7 +27,7 @@ use crate::{
         member_lists::{
             announce_newly_ranked, announce_newly_unranked, announce_on_demand, enables_auditorium,
         },
-        presence::MemberKind,
+        presence::Visibility,
     },
     lines::{Body, statusmsg_prefix},
     room::{
@@ -39,9 +39,9 @@ use crate::{
 };
 
 impl Delivery {
-    /// If `command` removes a user who has quit, records the user's ranks before the command is applied. They decide
-    /// whether an auditorium shows the QUIT.
-    pub(crate) fn capture_ranks_before_removal(
+    /// If `command` removes a user who has quit, records which auditoriums hide that user. They do not show
+    /// the QUIT, and the user's rank is no longer known once the command is applied.
+    pub(crate) fn capture_visibility_before_removal(
         &mut self,
         room: &RoomView,
         shard: ShardId,
@@ -50,8 +50,8 @@ impl Delivery {
         let Command::Channel(command) = command else { return };
         let Some(user) = command.removed_user().filter(|_| !shard.is_directory()) else { return };
         let channels = room.replicas.shard(shard).channels_of(user);
-        self.ranked_before_removal =
-            channels.filter(|channel| MemberKind::of(room, *channel, user) == MemberKind::Ranked).collect();
+        self.hidden_before_removal =
+            channels.filter(|channel| Visibility::of(room, *channel, user) == Visibility::Hidden).collect();
     }
 
     pub(crate) fn handle_channel_event(
@@ -70,8 +70,9 @@ impl Delivery {
                 let prefix = current_prefix(room, event, prefix);
                 let seen = room.replicas.directory_cursor(event, room.replicas.directory().position());
                 let body = Body::Join { prefix: &prefix, name, real_name, seen };
-                let joiner = (actor, MemberKind::of(room, *channel, actor));
-                let recipients = self.presence_recipients_in_channel(room, clients, *channel, joiner);
+                let visibility = Visibility::of(room, *channel, actor);
+                let recipients =
+                    self.presence_recipients_in_channel(room, clients, *channel, actor, visibility);
                 clients.send_to_all(room, shard, event, &recipients, reply_target, &body);
                 send_away_notify(room, clients, shard, event, recipients, actor);
                 if let Some(found) = room.replicas.channel_by_id(*channel)
@@ -96,8 +97,9 @@ impl Delivery {
                 let body = Body::Part { prefix: &prefix, name, reason: reason.as_deref() };
                 let Some(actor) = event.actor else { return };
                 let is_hidden = room.replicas.shard(shard).hides_departure(*channel, event.position);
-                let kind = if is_hidden { MemberKind::Ordinary } else { MemberKind::Ranked };
-                let recipients = self.presence_recipients_in_channel(room, clients, *channel, (actor, kind));
+                let visibility = if is_hidden { Visibility::Hidden } else { Visibility::Shown };
+                let recipients =
+                    self.presence_recipients_in_channel(room, clients, *channel, actor, visibility);
                 clients.send_to_all(room, shard, event, &recipients, reply_target, &body);
                 clients.connections.unsubscribe_user(actor, *channel);
             }
@@ -166,13 +168,8 @@ impl Delivery {
         let mut receivers = Recipients::default();
         match event.actor {
             Some(user) if message.is_typing_notification() => {
-                self.add_presence_recipients(
-                    room,
-                    clients,
-                    channel,
-                    MemberKind::of(room, channel, user),
-                    &mut receivers,
-                );
+                let visibility = Visibility::of(room, channel, user);
+                self.typing_limit.add_recipients(room, clients, channel, visibility, &mut receivers);
             }
             _ => receivers.immediate.extend(clients.connections.of_channel(channel)),
         }
@@ -244,9 +241,9 @@ impl Delivery {
         let mut watchers = Recipients::default();
         for channel in channels {
             clients.connections.unsubscribe_user(user, *channel);
-            let had_rank = self.ranked_before_removal.contains(channel);
-            let kind = if had_rank { MemberKind::Ranked } else { MemberKind::Ordinary };
-            self.add_presence_recipients(room, clients, *channel, kind, &mut watchers);
+            if !self.hidden_before_removal.contains(channel) {
+                self.presence_limit.add_recipients(room, clients, *channel, Visibility::Shown, &mut watchers);
+            }
         }
         clients.connections.add_quit_watchers(user, watchers);
     }

@@ -7,13 +7,13 @@ use chat_protocol::{Capability, MsgId, numeric};
 use chat_state::{
     command::Message,
     event::{Event, EventKind},
-    ids::ShardId,
+    ids::{ChannelId, ShardId},
 };
 
 use crate::{
     clients::Clients,
     commands::invite::{INVITE_MSGID_TAG, store_invitation},
-    connection::pending_commands::ReplyTarget,
+    connection::{Connection, pending_commands::ReplyTarget},
     delivery::channels::current_prefix,
     lines::Body,
     room::RoomView,
@@ -40,7 +40,7 @@ pub(super) fn deliver_invitation(
         if user == *target {
             let members = clients.connections.of_channel(*channel).iter();
             recipients
-                .extend(members.filter(|id| clients.connections.get(**id).has(Capability::InviteNotify)));
+                .extend(members.filter(|id| is_notified(room, clients.connections.get(**id), *channel)));
         }
         let nick = room.replicas.nick_or(user, target_nick);
         clients.broadcast(
@@ -69,4 +69,12 @@ pub(super) fn deliver_invitation(
             msgid,
         );
     }
+}
+
+/// Returns whether a member's connection is told about the invitations to `channel`. An auditorium tells only its
+/// moderators.
+fn is_notified(room: &RoomView, connection: &Connection, channel: ChannelId) -> bool {
+    let viewer = connection.identity().filter(|_| connection.has(Capability::InviteNotify));
+    let channel = room.replicas.channel_by_id(channel);
+    viewer.zip(channel).is_some_and(|(viewer, channel)| channel.shows_all_members_to(viewer.user))
 }

@@ -1,4 +1,4 @@
-//! Keeps the clients' member lists right when a channel becomes large or an auditorium, and when a member of an
+//! Updates the clients' member lists when a channel becomes large or an auditorium, and when a member of an
 //! auditorium gains or loses a rank.
 
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ pub(super) fn enables_auditorium(changes: &[ModeChange]) -> bool {
     changes.contains(&ModeChange::Flag { flag: ChannelFlag::Auditorium, set: true })
 }
 
-/// Sends a JOIN for each member of an auditorium who has got a first rank through `changes`. Clients must know the
+/// Sends a JOIN for each member of an auditorium who has gained a first rank through `changes`. Clients must know the
 /// member before they receive the MODE line.
 pub(super) fn announce_newly_ranked(
     room: &RoomView,

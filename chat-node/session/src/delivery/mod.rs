@@ -25,27 +25,18 @@ use chat_state::{
 
 use crate::{
     connection::pending_commands::Requester,
-    delivery::{burst_log::BurstLog, presence::MAX_BURST_LINES},
-    rate_limits::token_bucket::TokenBucket,
+    delivery::{burst_log::BurstLog, presence::PresenceLimit},
 };
 
 /// The state that delivery keeps between events.
+#[derive(Default)]
 pub(crate) struct Delivery {
-    /// Limits the presence updates (such as JOIN) that are sent in large channels. A token is one line.
-    presence_lines: TokenBucket,
-    /// The channels in which the user who was last removed from a shard had a rank.
-    ranked_before_removal: Vec<ChannelId>,
+    presence_limit: PresenceLimit,
+    /// A separate limit, so that typing notifications cannot displace joins and departures.
+    typing_limit: PresenceLimit,
+    /// The auditoriums that hid the user who was last removed from a shard.
+    hidden_before_removal: Vec<ChannelId>,
     burst_log: BurstLog,
-}
-
-impl Default for Delivery {
-    fn default() -> Self {
-        Self {
-            presence_lines: TokenBucket::new(MAX_BURST_LINES, 0),
-            ranked_before_removal: Vec::new(),
-            burst_log: BurstLog::default(),
-        }
-    }
 }
 
 /// A proposal that was applied, and the event that it caused.

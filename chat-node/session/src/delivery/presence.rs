@@ -5,51 +5,63 @@
 //! In large channels, they are also written with a low priority, and dropped when they exceed a rate limit.
 
 use chat_state::{
-    channels::Member,
+    channels::{Channel, Member},
     ids::{ChannelId, UserId},
 };
 
-use crate::{clients::Clients, connection::table::Recipients, delivery::Delivery, room::RoomView};
+use crate::{
+    clients::Clients, connection::table::Recipients, delivery::Delivery,
+    rate_limits::token_bucket::TokenBucket, room::RoomView,
+};
 
-/// Number of presence update lines per millisecond that a worker may send in large channels.
+/// Number of lines per millisecond that a [`PresenceLimit`] allows.
 const LINES_PER_MS: u64 = 200;
 
 /// Capacity of the token bucket: the number of lines that accumulate in one idle second.
-pub(super) const MAX_BURST_LINES: u64 = 1_000 * LINES_PER_MS;
+const MAX_BURST_LINES: u64 = 1_000 * LINES_PER_MS;
 
-/// Whether the member whom a presence update is about has a rank. An auditorium hides the members who have none.
+/// Whether a channel shows a member to the other members. An auditorium hides the members who have no rank.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum MemberKind {
-    Ranked,
-    Ordinary,
+pub(super) enum Visibility {
+    Shown,
+    Hidden,
 }
 
-impl MemberKind {
-    /// Returns the kind of a current member. A user who is not a member counts as ordinary.
+impl Visibility {
+    /// Returns the current visibility of `user`. A user who is not a member has no rank.
     pub(super) fn of(room: &RoomView, channel: ChannelId, user: UserId) -> Self {
-        let member = room.replicas.channel_by_id(channel).and_then(|channel| channel.member(user));
-        if member.is_some_and(Member::has_rank) { Self::Ranked } else { Self::Ordinary }
+        let hides_user = |channel: &Channel| {
+            channel.is_auditorium() && !channel.member(user).is_some_and(Member::has_rank)
+        };
+        if room.replicas.channel_by_id(channel).is_some_and(hides_user) { Self::Hidden } else { Self::Shown }
     }
 }
 
-impl Delivery {
+/// Limits the lines of one kind of presence update that a worker sends in large channels. A token is one line.
+pub(super) struct PresenceLimit(TokenBucket);
+
+impl Default for PresenceLimit {
+    fn default() -> Self {
+        Self(TokenBucket::new(MAX_BURST_LINES, 0))
+    }
+}
+
+impl PresenceLimit {
     /// Adds to `recipients` the connections in `channel` that receive a presence update about one of its members.
-    pub(super) fn add_presence_recipients(
+    pub(super) fn add_recipients(
         &mut self,
         room: &RoomView,
         clients: &Clients,
         channel: ChannelId,
-        kind: MemberKind,
+        visibility: Visibility,
         recipients: &mut Recipients,
     ) {
-        let Some(found) = room.replicas.channel_by_id(channel) else { return };
+        let found = room.replicas.channel_by_id(channel);
+        let Some(found) = found.filter(|_| visibility == Visibility::Shown) else { return };
         let connections = &clients.connections;
-        if found.is_auditorium() && kind == MemberKind::Ordinary {
-            return;
-        }
         if found.is_large() {
-            self.presence_lines.refill(LINES_PER_MS, MAX_BURST_LINES, room.now.monotonic_ms);
-            if self.presence_lines.try_take(connections.subscriber_counts(channel).with_live_lists as u64) {
+            self.0.refill(LINES_PER_MS, MAX_BURST_LINES, room.now.monotonic_ms);
+            if self.0.try_take(connections.subscriber_counts(channel).with_live_lists as u64) {
                 recipients.deferred.extend(connections.with_live_lists(channel));
             }
         } else if found.is_auditorium() {
@@ -58,7 +70,9 @@ impl Delivery {
             recipients.immediate.extend(connections.of_channel(channel));
         }
     }
+}
 
+impl Delivery {
     /// Returns the connections that receive a presence update (such as JOIN) about `user` in `channel`. They always
     /// include the user's own connections.
     pub(super) fn presence_recipients_in_channel(
@@ -66,10 +80,11 @@ impl Delivery {
         room: &RoomView,
         clients: &Clients,
         channel: ChannelId,
-        (user, kind): (UserId, MemberKind),
+        user: UserId,
+        visibility: Visibility,
     ) -> Recipients {
         let mut recipients = Recipients::from(clients.connections.of_user(user));
-        self.add_presence_recipients(room, clients, channel, kind, &mut recipients);
+        self.presence_limit.add_recipients(room, clients, channel, visibility, &mut recipients);
         recipients
     }
 
@@ -83,13 +98,8 @@ impl Delivery {
     ) -> Recipients {
         let mut recipients = Recipients::from(clients.connections.of_user(user));
         for channel in room.replicas.channels_of(user) {
-            self.add_presence_recipients(
-                room,
-                clients,
-                channel,
-                MemberKind::of(room, channel, user),
-                &mut recipients,
-            );
+            let visibility = Visibility::of(room, channel, user);
+            self.presence_limit.add_recipients(room, clients, channel, visibility, &mut recipients);
         }
         recipients
     }

@@ -188,11 +188,10 @@ impl RecipientScan {
     }
 
     fn recipient(&self, room: &RoomView, account: AccountNumber) -> Option<PushRecipient> {
-        if let Some(AccountList { channel, .. }) = self.list {
-            let first = room.replicas.shard(channel.shard).accounts_of_channel_from(channel, account).next();
-            if first != Some(account) {
-                return None;
-            }
+        if let Some(AccountList { channel, .. }) = self.list
+            && !room.replicas.shard(channel.shard).is_account_of_channel(channel, account)
+        {
+            return None;
         }
         push_recipient(room, account)
     }

@@ -13,10 +13,7 @@ use chat_state::{
 
 use crate::{
     clients::Clients,
-    commands::{
-        channel::send_topic_and_names, members::is_on_demand, mode::send_channel_modes,
-        names::send_implicit_names,
-    },
+    commands::{channel::send_topic_and_names, mode::send_channel_modes, names::send_implicit_names},
     connection::registration::ResumeCursor,
     lines::msgid,
     log::ProposalQueue,
@@ -137,19 +134,18 @@ pub(super) fn resync_channel(
     send_topic_and_names(&mut clients.for_connection(room, id), channel);
 }
 
-/// Sends the member list or the member count of each channel whose presence updates are never replayed to this client.
-/// Skips the channels in `to_resync`, whose whole state is sent.
+/// Sends the member list or the member count of each channel whose presence updates the replay has omitted. Skips the
+/// channels that the user has left, and those in `to_resync`, whose whole state is sent.
 pub(super) fn refresh_member_lists(
     room: &RoomView,
     clients: &mut Clients,
     id: ConnectionId,
     user: UserId,
+    without_presence: &BTreeSet<ChannelId>,
     to_resync: &[ChannelRef],
 ) {
-    for channel in room.replicas.channels_of(user).filter_map(|channel| room.replicas.channel_by_id(channel))
-    {
-        let lacks_presence = channel.is_auditorium() || is_on_demand(clients.connections.get(id), channel);
-        if lacks_presence && to_resync.iter().all(|other| other.id != channel.id) {
+    for channel in without_presence.iter().filter_map(|channel| room.replicas.channel_by_id(*channel)) {
+        if channel.member(user).is_some() && to_resync.iter().all(|other| other.id != channel.id) {
             send_implicit_names(&mut clients.for_connection(room, id), channel);
         }
     }

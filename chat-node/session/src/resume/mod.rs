@@ -238,7 +238,7 @@ fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, iden
     for user in missed.pending_quits {
         clients.connections.add_quit_watchers(user, [id].into());
     }
-    refresh_member_lists(room, clients, id, identity.user, &to_resync);
+    refresh_member_lists(room, clients, id, identity.user, &missed.without_presence, &to_resync);
     for channel in to_resync {
         resync_channel(room, clients, id, identity, &channel);
     }

@@ -135,7 +135,7 @@ static COMMANDS: &[CommandInfo] = &[
     command("LUSERS", "").handler(|cx, _, _| send_lusers(cx)),
     command("MARKREAD", "<channel or nick> [timestamp=<time>]")
         .handler(|cx, line, _| handle_markread(cx, line)),
-    command("MEMBERS", "<channel> [<start of a nick>]")
+    command("MEMBERS", "<channel> [<nick prefix>]")
         .required_params(1)
         .sent_per_channel()
         .handler(|cx, line, _| handle_members(cx, line)),

@@ -95,7 +95,7 @@ impl Worker {
         self.room.replicas.begin_entry(shard, entry);
         for proposal in &entry.proposals {
             self.resumes.capture_pre_attach_state(&proposal.command, self.room.replicas.directory());
-            self.delivery.capture_ranks_before_removal(&self.room, shard, &proposal.command);
+            self.delivery.capture_visibility_before_removal(&self.room, shard, &proposal.command);
             let outcome = self.room.replicas.apply(shard, proposal);
             self.handle_outcome(shard, proposal, outcome);
         }

@@ -18,7 +18,7 @@ use crate::{
     shared_map::SharedMap,
     shared_text::SharedText,
     small_map::SmallMap,
-    work,
+    visits,
 };
 
 /// The channels that each account has joined, keyed by account and then by case-folded channel name.
@@ -81,9 +81,7 @@ impl ChannelShard {
 
     /// Returns the accounts that have `channel` in their channel list, whether or not they are connected.
     pub fn accounts_of_channel(&self, channel: ChannelId) -> impl Iterator<Item = AccountNumber> {
-        let entries = self.indexes.accounts_by_channel.keys_from(move |(other, _)| *other < channel);
-        let entries = entries.take_while(move |(other, _)| *other == channel);
-        entries.inspect(|_| work::count(1)).map(|(_, account)| *account)
+        self.accounts_of_channel_from(channel, AccountNumber(0))
     }
 
     /// Returns whether `account` is one of the [accounts of `channel`](Self::accounts_of_channel).
@@ -108,7 +106,8 @@ impl ChannelShard {
         first: AccountNumber,
     ) -> impl Iterator<Item = AccountNumber> {
         let entries = self.indexes.accounts_by_channel.keys_from(move |key| *key < (channel, first));
-        entries.take_while(move |(other, _)| *other == channel).map(|(_, account)| *account)
+        let entries = entries.take_while(move |(other, _)| *other == channel);
+        entries.inspect(|_| visits::record(1)).map(|(_, account)| *account)
     }
 
     pub(super) fn account_exemptions(&self, account: AccountNumber, channel: ChannelId) -> JoinExemptions {

@@ -261,7 +261,7 @@ impl Channel {
     }
 
     /// Returns the members that an auditorium lists for `viewer`: those with a rank, and then `viewer`.
-    pub fn ranked_members_and(&self, viewer: UserId) -> impl Iterator<Item = (UserId, &Member)> {
+    pub fn auditorium_members_for(&self, viewer: UserId) -> impl Iterator<Item = (UserId, &Member)> {
         let own = self.member(viewer).filter(|member| !member.has_rank());
         self.members.with_rank().chain(own.map(|member| (viewer, member)))
     }

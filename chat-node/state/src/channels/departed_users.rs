@@ -14,6 +14,8 @@ use crate::{
     event::EventKind,
     ids::{ChannelId, Incarnation, PersonId, Position, UserId, home_shard},
     outcome::Refusal,
+    replay_buffer::Audience,
+    visits,
 };
 
 /// Number of departed users' records that a shard keeps before it starts to prune them.
@@ -69,11 +71,30 @@ impl ChannelShard {
     /// Returns the record of a user who left the room and was removed from this shard.
     ///
     /// Returns `None` if the user was not removed, or if the record has been pruned.
-    ///
-    /// The `ReleaseNick` command needs the position of the removal from this record. If the record has been
-    /// pruned, the command can use any later position.
     pub fn forgotten_user(&self, user: UserId) -> Option<&Forgotten> {
         self.state.forgotten.get(&user)
+    }
+
+    /// Returns the records of the users who left the room, as far as they have not been pruned.
+    pub(crate) fn forgotten_users(&self) -> impl Iterator<Item = (UserId, &Forgotten)> {
+        self.state.forgotten.iter().inspect(|_| visits::record(1)).map(|(user, record)| (*user, record))
+    }
+
+    /// Returns the position of the event that removed `user` from this shard, which the `ReleaseNick` command needs.
+    /// `closing` is the position of the user's departure in the directory shard.
+    ///
+    /// When a crowd leaves, the user's record can be pruned in the same entry that creates it. The event is then looked
+    /// up in the replay buffer. If it was evicted too, the user must be removed again.
+    pub fn removal_position(&self, user: UserId, closing: Position) -> Option<Position> {
+        if let Some(record) = self.forgotten_user(user) {
+            return Some(record.at);
+        }
+        if closing > self.state.pruned_through || self.state.participants.contains_key(&user) {
+            return None;
+        }
+        let events = self.replay_buffer.events_for(Position(0), &BTreeSet::from([Audience::User(user)]));
+        let mut events = events.into_iter().map(|found| found.event);
+        events.find(|event| matches!(event.kind, EventKind::Forgotten { .. })).map(|event| event.position)
     }
 
     pub(super) fn forget(

@@ -8,7 +8,7 @@ use crate::{
     channels::{Member, Ranks},
     ids::UserId,
     shared_map::SharedMap,
-    work,
+    visits,
 };
 
 /// The members of a channel, ordered by user ID. Cheap to clone, and serialized as a map.
@@ -39,7 +39,7 @@ impl Members {
     /// Returns the members whose user ID is `first` or higher.
     pub fn iter_from(&self, first: UserId) -> impl Iterator<Item = (UserId, &Member)> {
         let entries = self.all.iter_from(move |user| *user < first);
-        entries.inspect(|_| work::count(1)).map(|(user, member)| (*user, member))
+        entries.inspect(|_| visits::record(1)).map(|(user, member)| (*user, member))
     }
 
     pub fn users(&self) -> impl Iterator<Item = UserId> {
@@ -57,7 +57,7 @@ impl Members {
     }
 
     fn indexed(&self) -> impl Iterator<Item = (UserId, &Member)> {
-        self.ranked.iter().inspect(|_| work::count(1)).filter_map(|user| Some((*user, self.get(*user)?)))
+        self.ranked.iter().inspect(|_| visits::record(1)).filter_map(|user| Some((*user, self.get(*user)?)))
     }
 
     /// Adds a member, or replaces the member's ranks.

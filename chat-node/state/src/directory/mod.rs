@@ -72,7 +72,7 @@ use crate::{
     provenance::Restores,
     replay_buffer::ReplayBuffer,
     shared_map::SharedMap,
-    work,
+    visits,
 };
 
 /// The state machine of the directory shard (shard 0), which tracks users, sessions, accounts and nodes.
@@ -319,7 +319,7 @@ impl Directory {
     /// Returns all users, except mailboxes (placeholder users that receive direct messages for offline
     /// accounts).
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
-        self.regular_users.iter().inspect(|_| work::count(1)).filter_map(|id| Some((*id, self.user(*id)?)))
+        self.regular_users.iter().inspect(|_| visits::record(1)).filter_map(|id| Some((*id, self.user(*id)?)))
     }
 
     /// Returns the owners of the nicks that start with `folded_prefix`, in the order of their case-folded nicks.
@@ -361,7 +361,7 @@ impl Directory {
     }
 
     pub fn closing(&self) -> impl Iterator<Item = (UserId, &ClosingUser)> {
-        self.state.closing.iter().map(|(id, closing)| (*id, &**closing))
+        self.state.closing.iter().inspect(|_| visits::record(1)).map(|(id, closing)| (*id, &**closing))
     }
 
     pub fn closing_user(&self, user: UserId) -> Option<&ClosingUser> {

@@ -34,6 +34,8 @@ pub struct Replay {
     ///
     /// The server sends a QUIT only once the user's nick has been released.
     pub pending_quits: BTreeSet<UserId>,
+    /// The channels in which the presence of other users was omitted, so that the client's member lists may be stale.
+    pub without_presence: BTreeSet<ChannelId>,
     /// Number of events that were read from the replay buffers, including those that are not shown to the
     /// client.
     pub events_read: usize,
@@ -134,7 +136,13 @@ pub fn replay<'a>(
     if view.has_presence {
         view.add_earlier_pending_quits(directory);
     }
-    Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, events_read }
+    Replay {
+        gaps: gaps.into_iter().collect(),
+        events,
+        pending_quits: view.pending_quits,
+        without_presence: view.without_presence,
+        events_read,
+    }
 }
 
 /// Returns the missed events that can no longer be replayed. This is the `gaps` field of [`replay`]'s result.
@@ -162,7 +170,7 @@ pub fn may_have_user_changes(directory: &Directory, after: Position, up_to: Posi
 }
 
 /// Returns the channels of `shard` that `user` is in, or has left after position `after`.
-fn present_and_left_channels(shard: &ChannelShard, user: UserId, after: Position) -> BTreeSet<ChannelId> {
+fn current_and_former_channels(shard: &ChannelShard, user: UserId, after: Position) -> BTreeSet<ChannelId> {
     let own_events = shard.replay_buffer().events_for(after, &BTreeSet::from([Audience::User(user)]));
     let changes = own_events.iter().flat_map(|found| membership_changes(found.event));
     let left = changes.filter(|(who, ..)| *who == user).map(|(_, channel, _)| channel);
@@ -233,9 +241,9 @@ struct ReplayState<'a> {
     directory_events: Vec<FoundEvent<'a>>,
     shards: BTreeMap<ShardId, ShardReplayState<'a>>,
     membership: BTreeMap<ChannelId, ReplayMember>,
-    /// The user's present and left channels in which the presence of other users is not replayed.
+    /// The user's current and former channels in which the presence of other users is not replayed.
     without_presence: BTreeSet<ChannelId>,
-    /// Whether the user has a present or left channel in which presence is replayed.
+    /// Whether the user has a current or former channel in which presence is replayed.
     has_presence: bool,
     /// Users who have disconnected from a shared channel and whose QUIT has not been replayed yet.
     pending_quits: BTreeSet<UserId>,
@@ -277,7 +285,7 @@ impl<'a> ReplayState<'a> {
         let mut channels_by_shard = Vec::new();
         for shard in shards {
             let after = seen_of(shard.shard());
-            let channels = present_and_left_channels(shard, user, after);
+            let channels = current_and_former_channels(shard, user, after);
             for channel in &channels {
                 if replays_presence(shard, *channel, after, lists) {
                     with_presence.push((shard, *channel));
@@ -323,7 +331,7 @@ impl<'a> ReplayState<'a> {
     }
 
     /// Reconstructs which channels of `shard` the user was in at position `after`, by undoing all later
-    /// events. `channels` are the user's present channels, and those that the user has left since.
+    /// events. `channels` are the user's current channels, and those that the user has left since.
     ///
     /// Also records when each of `changed_users` joined and left those channels. These are the users with a
     /// missed change, such as a new nick.
@@ -483,15 +491,17 @@ impl<'a> ReplayState<'a> {
     ///
     /// Only users who shared a channel with the resuming user are added.
     fn add_earlier_pending_quits(&mut self, directory: &Directory) {
-        for (user, closing) in directory.closing() {
-            let forgotten =
-                closing.user.shards.iter().filter_map(|shard| {
-                    Some((*shard, self.shards.get(shard)?.shard.forgotten_user(user)?.at))
-                });
-            let mut forgotten: Vec<(ShardId, Position)> = forgotten.collect();
-            forgotten.retain(|(shard, at)| self.shared_channel_before_replay(user, *shard, *at));
-            if !forgotten.is_empty() {
-                self.pending_quits.insert(user);
+        if directory.closing().next().is_none() {
+            return;
+        }
+        // When a crowd leaves, the shards have far fewer records than the directory shard has quitting users.
+        for (shard, view) in &self.shards {
+            for (user, record) in view.shard.forgotten_users() {
+                if directory.closing_user(user).is_some()
+                    && self.shared_channel_before_replay(user, *shard, record.at)
+                {
+                    self.pending_quits.insert(user);
+                }
             }
         }
     }
@@ -586,7 +596,9 @@ impl<'a> ReplayState<'a> {
                 self.membership.contains_key(channel)
             }
             EventKind::Invited { channel, target, .. } => {
-                *target == self.user || self.membership.contains_key(channel)
+                let found = self.shards.get(&channel.shard).and_then(|view| view.shard.channel(*channel));
+                let is_hidden = found.is_some_and(|found| !found.shows_all_members_to(self.user));
+                *target == self.user || (self.membership.contains_key(channel) && !is_hidden)
             }
             EventKind::Message { target: Target::Channel { channel, min_rank }, .. } => {
                 own || self

@@ -80,3 +80,30 @@ fn evicted_presence_is_a_gap_only_for_clients_that_receive_presence() {
     assert!(output.contains(&format!("MEMBERCOUNT #town {} on-demand", LARGE + 4)), "{output}");
     assert!(live.resume(&mut room).contains("RESUME GAP #town"));
 }
+
+/// The shards keep records of only the last 1,024 users who left.
+#[test]
+fn all_nicks_are_released_when_a_crowd_quits() {
+    let (mut room, _) = new_room();
+    let crowd = join_crowd(&mut room, "user", 3_000, ON_DEMAND, "#town");
+    // The removals pile up, and are committed in one entry.
+    room.pause_logs(false, true);
+    send_from_all(&mut room, &crowd, "QUIT");
+    room.advance_time(2_000);
+    room.pause_logs(false, false);
+    room.advance_time(5_000);
+    let directory = room.worker.directory();
+    assert_eq!((0..crowd.len()).filter(|n| directory.nick_owner(&format!("user{n}")).is_some()).count(), 0);
+}
+
+#[test]
+fn a_standard_client_gets_a_new_member_list_if_it_missed_a_storm() {
+    let (mut room, _) = new_room();
+    let resumable = Resumable::join_and_disconnect(&mut room, "bouncer", "multi-prefix", "#town");
+    join_crowd(&mut room, "user", 1_400, ON_DEMAND, "#town");
+    let output = resumable.resume(&mut room);
+    assert!(
+        !output.contains(" JOIN ") && output.contains("user1399") && output.contains(" 366 "),
+        "{output}"
+    );
+}

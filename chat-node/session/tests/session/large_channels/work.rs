@@ -2,7 +2,7 @@
 #![cfg(debug_assertions)]
 
 use chat_session::ConnectionId;
-use chat_state::work;
+use chat_state::visits;
 
 use super::{LARGE, LIVE, ON_DEMAND, Resumable, connect, join_crowd, new_room, send_from_all};
 use crate::harness::room::Room;
@@ -12,9 +12,9 @@ const TOLERANCE: u64 = 400;
 
 /// Returns the number of members, connections, accounts and events that `operation` visits.
 fn count(room: &mut Room, operation: impl FnOnce(&mut Room)) -> u64 {
-    work::take();
+    visits::take();
     operation(room);
-    work::take()
+    visits::take()
 }
 
 /// Measures the operations of a client with `capabilities` in `#town`, whose other members are `crowd`.

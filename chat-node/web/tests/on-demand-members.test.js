@@ -292,3 +292,23 @@ test('a new session on a node without the capability shows the list that follows
   page.deliver(':ann!u@h JOIN #c', ...NAMES);
   assert.deepEqual([page.listed(), page.requests(120)], [['@bob', 'ann', 'eve'], ['WHO #c %chnfa', 'CHANNELINFO #c']]);
 });
+
+test('the read markers of a large channel are spread over time, and delay no other marker', () => {
+  const page = Page.loaded();
+  const markersAfter = (seconds) => {
+    for (let second = 0; second < seconds; second += 1) {
+      page.deliver(':s PONG s :alive');
+      page.server.advance(1_000);
+    }
+    const markers = page.server.socket.takeWritten().filter((line) => /MARKREAD \S+ timestamp=/.test(line));
+    return markers.map((line) => parseLine(line).params[0]);
+  };
+  // The fake random number is 0.1, so 19,000 members add 3.8 seconds to the usual three.
+  page.deliver(said(1, 'bob', 'one'));
+  assert.deepEqual([markersAfter(6), markersAfter(1)], [[], ['#c']]);
+
+  page.deliver(said(2, 'bob', 'two'));
+  page.chat.submit('/query bob');
+  page.deliver('@msgid=1.0-1;time=2030-01-01T00:00:00.000Z :bob!u@h PRIVMSG ann :hello');
+  assert.deepEqual(markersAfter(3), ['#c', 'bob']);
+});

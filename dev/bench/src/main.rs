@@ -5,7 +5,8 @@
 //! duplicated.
 //!
 //! - Commands: `archive/mod.rs`, `archive_files.rs`, `audience/mod.rs`, `commit.rs`, `crowd/mod.rs`,
-//!   `failover.rs`, `fanout/mod.rs`, `faults/mod.rs`, `history/mod.rs`, `idle.rs`, `scale.rs`, `stateless/mod.rs`.
+//!   `failover.rs`, `fanout/mod.rs`, `faults/mod.rs`, `fill/mod.rs`, `history/mod.rs`, `idle.rs`, `scale.rs`,
+//!   `stateless/mod.rs`.
 //! - Systems under test: `room.rs`, `store/mod.rs`, and for comparison `bare_relay/mod.rs`, `etcd.rs`, `nats.rs`,
 //!   `ngircd.rs`.
 //! - Load generation and measurement: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
@@ -20,6 +21,7 @@ mod etcd;
 mod failover;
 mod fanout;
 mod faults;
+mod fill;
 mod history;
 mod idle;
 mod load;
@@ -70,6 +72,8 @@ enum BenchCommand {
     Idle(idle::Options),
     /// Measure a node with a long message history under a memory limit, including backup and restore.
     History(history::Options),
+    /// Fill a stateful room under a memory limit until it refuses more data, and check that no node is killed.
+    Fill(fill::Options),
     /// Measure the cost of log archiving, and the speed of a restore from the archive.
     Archive(archive::Options),
     /// Measure the memory of backup, retention and restore with few and with very many log files.
@@ -108,6 +112,7 @@ fn main() -> ExitCode {
         BenchCommand::Crowd(options) => crowd::run(&options),
         BenchCommand::Audience(options) => audience::run(options),
         BenchCommand::History(options) => history::run(&options),
+        BenchCommand::Fill(options) => fill::run(&options),
         BenchCommand::Archive(options) => archive::run(&options),
         BenchCommand::ArchiveFiles(options) => archive_files::run(&options),
         BenchCommand::Idle(options) => idle::run(&options),

@@ -74,9 +74,24 @@ pub(crate) fn pss_bytes(pid: u32) -> Result<u64> {
 
 /// Returns the peak resident set size (RSS) of a process, in bytes.
 pub(crate) fn peak_memory(pid: u32) -> Result<u64> {
+    status_field_bytes(pid, "VmHWM:")
+}
+
+/// Like [`peak_memory`], but without the resident pages of the executable, which the kernel can reclaim.
+pub(crate) fn peak_anonymous_memory(pid: u32) -> Result<u64> {
+    let file_bytes = status_field_bytes(pid, "RssFile:")?;
+    Ok(peak_memory(pid)?.saturating_sub(file_bytes))
+}
+
+/// Resets the peak RSS of a process to its current RSS.
+pub(crate) fn reset_peak_memory(pid: u32) -> Result<()> {
+    Ok(fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
+}
+
+fn status_field_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
+    Ok(line.with_context(|| format!("no {field}"))?.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
 }
 
 /// Resets the value of [`peak_memory`] to the current RSS of the process.

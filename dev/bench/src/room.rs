@@ -14,7 +14,7 @@ use chat_features::FeatureLevel;
 use contract::{
     config::{Listeners, LogConfig, NodeConfig, SecureTcpListener, SecureWebListener, WebListener},
     duration::Span,
-    status::{Membership, NodeState, NodeStatus},
+    status::{Membership, NodeState, NodeStatus, OUT_OF_MEMORY_REASON},
 };
 use fixtures::StoreServer;
 use harness::{
@@ -441,7 +441,8 @@ impl Room {
             self.tolerated_failures.map_or(nodes, |tolerate| nodes.min(2 * usize::from(tolerate) + 1));
         let all_serving = all.iter().all(|status| {
             let cluster = status.cluster.as_ref();
-            status.state == NodeState::Serving
+            // A node that is out of memory is read-only, but still ready.
+            (status.state == NodeState::Serving || status.reason == OUT_OF_MEMORY_REASON)
                 // The nodes of a stateless room have no Raft membership.
                 && cluster.is_none_or(|cluster| cluster.membership == Membership::Member)
         });

@@ -15,7 +15,10 @@ use anyhow::{Context, Result, ensure};
 
 use super::{MAX_PAGE_P99_MS, MAX_START_SECONDS, evict_from_page_cache, writer};
 use crate::{
-    load::{RESPONSE_TIMEOUT, connection::Connection, median_and_p99},
+    load::{
+        commands::{self, quit, run_commands},
+        median_and_p99,
+    },
     process::peak_memory,
     room::Room,
 };
@@ -132,40 +135,8 @@ fn talk(room: &Room, groups: Groups, range: Range<usize>) -> Result<Duration> {
             .peers_of(account)
             .try_for_each(|peer| write!(lines, "MARKREAD person{peer} timestamp={now}\r\n"))
     })?;
-    for (_, connection) in &mut members {
-        connection.queue("QUIT\r\n");
-        connection.flush()?;
-    }
-    for (_, connection) in &mut members {
-        connection.wait_for_line("ERROR ", RESPONSE_TIMEOUT)?;
-    }
+    quit(&mut members)?;
     Ok(sending)
-}
-
-/// Sends the commands that `write_commands` produces for each member, and waits until all have completed.
-fn run_commands(
-    members: &mut [(usize, Connection)],
-    write_commands: impl Fn(usize, &mut Vec<u8>) -> std::io::Result<()>,
-) -> Result<()> {
-    for (account, connection) in members.iter_mut() {
-        write_commands(*account, &mut connection.unsent)?;
-        connection.queue("PING done\r\n");
-        connection.flush()?;
-    }
-    members.iter_mut().try_for_each(|(_, connection)| read_until_pong(connection, |_| {}))
-}
-
-/// Passes each line to `on_line` until the response to a `PING` arrives. Fails if the node rejects a command.
-fn read_until_pong(connection: &mut Connection, mut on_line: impl FnMut(&str)) -> Result<()> {
-    let is_last = |line: &str| {
-        ensure!(
-            !line.contains("FAIL ") && !line.starts_with("ERROR "),
-            "the node rejected a command: {line}"
-        );
-        on_line(line);
-        Ok(line.contains(" PONG "))
-    };
-    connection.wait_for("the response to PING", RESPONSE_TIMEOUT, is_last).map(drop)
 }
 
 /// Checks the list of an account's conversations, the messages of one conversation, and its read marker.
@@ -173,11 +144,8 @@ fn read_until_pong(connection: &mut Connection, mut on_line: impl FnMut(&str)) -
 fn read_back(room: &Room, groups: Groups, account: usize) -> Result<[Duration; 2]> {
     let mut connection = writer::sign_in(room.irc_address(0), account)?;
     let mut request = |command: &str, marker: &str| -> Result<_> {
-        let (began, mut lines) = (Instant::now(), Vec::new());
-        connection.queue(&format!("{command}PING done\r\n"));
-        read_until_pong(&mut connection, |line| {
-            lines.extend(line.contains(marker).then(|| line.to_owned()));
-        })?;
+        let began = Instant::now();
+        let lines = commands::request(&mut connection, command, marker)?;
         Ok((began.elapsed(), lines))
     };
     request("", " 001 ")?;

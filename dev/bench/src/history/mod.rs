@@ -8,7 +8,7 @@ mod backup;
 mod conversations;
 mod membership;
 mod search;
-mod writer;
+pub(crate) mod writer;
 
 use std::{
     fs,

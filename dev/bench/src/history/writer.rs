@@ -27,14 +27,24 @@ pub(super) fn vocabulary_word(number: u64) -> [u8; 6] {
 }
 
 /// Creates `directory` and writes a password hash file into it for each of `count` accounts.
-pub(super) fn create_accounts(directory: &Path, count: usize) -> Result<()> {
+///
+/// Most files are hard links, because deleting that many small files takes minutes on a disk that discards blocks.
+pub(crate) fn create_accounts(directory: &Path, count: usize) -> Result<()> {
+    /// Below the limit of ext4, which is 65,000.
+    const LINKS_PER_FILE: usize = 10_000;
     fs::create_dir(directory)?;
-    Ok((0..count)
-        .try_for_each(|account| fs::write(directory.join(format!("person{account}")), PASSWORD_HASH))?)
+    let path = |account: usize| directory.join(format!("person{account}"));
+    for account in 0..count {
+        match account % LINKS_PER_FILE {
+            0 => fs::write(path(account), PASSWORD_HASH)?,
+            offset => fs::hard_link(path(account - offset), path(account))?,
+        }
+    }
+    Ok(())
 }
 
 /// Connects, and queues the commands that sign in to `account`.
-pub(super) fn sign_in(server: SocketAddr, account: usize) -> Result<Connection> {
+pub(crate) fn sign_in(server: SocketAddr, account: usize) -> Result<Connection> {
     let (mut connection, nick) = (Connection::open(server)?, format!("person{account}"));
     // Request `draft/chathistory`, so that the server does not replay missed messages automatically.
     connection.queue(&format!(

@@ -3,6 +3,7 @@
 //! - [`open_loop`] sends messages at a fixed rate.
 //! - [`closed_loop`] keeps a fixed number of messages unacknowledged.
 //! - [`windowed_publisher`] keeps a fixed number of messages undelivered.
+//! - [`commands`] sends batches of arbitrary IRC commands.
 //!
 //! All generators use [`connection`] and [`layer`] for their sockets, and [`clients::sequence`] to check what
 //! arrives. [`dialect`], [`irc`] and [`stores`] implement the protocols. [`tls`] issues certificates, and
@@ -10,6 +11,7 @@
 
 pub(crate) mod child;
 pub(crate) mod closed_loop;
+pub(crate) mod commands;
 pub(crate) mod connection;
 pub(crate) mod dialect;
 pub(crate) mod irc;

@@ -80,6 +80,10 @@ impl<D: Disk> Disk for MeasuredDisk<D> {
         self.inner.read_range(name, offset, length)
     }
 
+    fn open_reader(&self, name: &str) -> io::Result<Box<dyn io::Read + Send>> {
+        self.inner.open_reader(name)
+    }
+
     fn list(&self) -> io::Result<Vec<FileInfo>> {
         self.inner.list()
     }

@@ -73,6 +73,10 @@ impl Disk for FileDisk {
         Ok(bytes)
     }
 
+    fn open_reader(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        Ok(Box::new(File::open(self.path(name))?))
+    }
+
     fn list(&self) -> io::Result<Vec<FileInfo>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.directory)? {

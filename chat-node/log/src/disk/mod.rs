@@ -33,6 +33,13 @@ pub trait Disk: Send + Sync {
     /// Reads up to `length` bytes starting at `offset`. Returns fewer bytes if the file ends first.
     fn read_range(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
+    /// Opens a file for reading from its start. The reader still works after the file is removed.
+    ///
+    /// The default implementation, which is meant for simulated disks, reads the whole file into memory.
+    fn open_reader(&self, name: &str) -> io::Result<Box<dyn io::Read + Send>> {
+        Ok(Box::new(io::Cursor::new(self.read(name)?)))
+    }
+
     /// Returns all files in the directory, sorted by name.
     fn list(&self) -> io::Result<Vec<FileInfo>>;
 

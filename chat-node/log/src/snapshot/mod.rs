@@ -20,7 +20,7 @@ use chat_entry::{
 
 use crate::{
     cause::Cause,
-    disk::{Disk, is_out_of_space},
+    disk::{Disk, DiskFile, is_out_of_space},
     wal::RECOVERY_ADVICE,
 };
 
@@ -28,11 +28,13 @@ mod chunks;
 mod format;
 mod imports;
 mod planted_bugs;
+mod transfer;
 
 pub use format::{
-    START_BYTES as SNAPSHOT_START_BYTES, SnapshotDamage, decode as decode_snapshot, decode_catalog_ref,
-    encode as encode_snapshot, encode_header as encode_snapshot_header,
+    EncodedSnapshot, START_BYTES as SNAPSHOT_START_BYTES, SnapshotDamage, decode as decode_snapshot,
+    decode_catalog_ref, encode as encode_snapshot, encode_header as encode_snapshot_header,
 };
+pub use transfer::{PieceReader, SpooledState};
 
 /// Number of snapshots kept per shard.
 pub const SNAPSHOTS_PER_SHARD: usize = 2;
@@ -230,10 +232,20 @@ impl SnapshotStore {
             // The transfer was abandoned, or this snapshot makes it obsolete.
             expected.chunk_files.clear();
         }
-        self.save_locked(new, &expected)
+        self.save_locked(new, &expected, |chunks| {
+            let header = format::encode_header(&new.meta, chunks, &new.log_metadata, &new.state);
+            let name = format::snapshot_name(new.meta.shard, new.meta.index);
+            self.write_atomically(new.meta.shard, &name, &[&header, &new.state])
+        })
     }
 
-    fn save_locked(&self, new: &NewSnapshot, expected: &IncomingSnapshot) -> Result<Snapshot, SnapshotError> {
+    /// Stores the chunks of `new`, and calls `write_file` with all its chunks to write the snapshot file.
+    fn save_locked(
+        &self,
+        new: &NewSnapshot,
+        expected: &IncomingSnapshot,
+        write_file: impl FnOnce(&[ChunkRef]) -> Result<(), SnapshotError>,
+    ) -> Result<Snapshot, SnapshotError> {
         let shard = new.meta.shard;
         // List the files only once, because a long history has thousands of them.
         let files = self.files()?;
@@ -248,10 +260,13 @@ impl SnapshotStore {
             chunks.push(self.write_chunk(shard, chunk)?);
         }
         chunks.sort();
-        let start = format::encode_header(&new.meta, &chunks, &new.log_metadata, &new.state);
-        self.write_atomically(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
+        write_file(&chunks)?;
         planted_bug!(SnapshotsOverlap => self.remove_arrived_chunks(shard, &files, &chunks, expected)?);
         self.remove_unneeded(shard, &files, &chunks, expected)?;
+        let spool = format::spool_name(shard);
+        if new.meta.index >= expected.index && files.contains_key(&spool) {
+            self.remove(&spool)?;
+        }
         Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, log_metadata: new.log_metadata.clone() })
     }
 
@@ -293,27 +308,23 @@ impl SnapshotStore {
         self.write_chunk(shard, &NewChunk { first: chunk.first, last: chunk.last, bytes }).map(drop)
     }
 
-    /// Stores a snapshot received from a peer. Its chunks must already be stored.
-    pub fn receive_snapshot(&self, snapshot: Snapshot) -> Result<(), SnapshotError> {
-        let new = NewSnapshot {
-            meta: snapshot.meta,
-            state: snapshot.state,
-            kept_chunks: snapshot.chunks,
-            new_chunks: Vec::new(),
-            log_metadata: snapshot.log_metadata,
-        };
-        let expected = self.incoming_snapshot(new.meta.shard);
-        let mut expected = self.lock(&expected);
-        expected.chunk_files.clear();
-        self.save_locked(&new, &expected).map(drop)
-    }
-
     /// Loads the latest undamaged snapshot of a shard. Returns `None` if the shard has no snapshots.
     pub fn load(&self, shard: ShardId) -> Result<Option<LoadedSnapshot>, SnapshotError> {
+        let latest = self.latest_undamaged(shard, |index| self.load_at(shard, index))?;
+        Ok(latest.map(|(snapshot, skipped_snapshots)| LoadedSnapshot { snapshot, skipped_snapshots }))
+    }
+
+    /// Calls `read` for the shard's snapshots, newest first, until it succeeds. Also returns the errors of the
+    /// damaged snapshots.
+    fn latest_undamaged<T>(
+        &self,
+        shard: ShardId,
+        read: impl Fn(Index) -> Result<T, SnapshotError>,
+    ) -> Result<Option<(T, Vec<SnapshotError>)>, SnapshotError> {
         let mut skipped_snapshots = Vec::new();
         for index in snapshot_indexes(&self.files()?, shard) {
-            match self.load_at(shard, index) {
-                Ok(snapshot) => return Ok(Some(LoadedSnapshot { snapshot, skipped_snapshots })),
+            match read(index) {
+                Ok(snapshot) => return Ok(Some((snapshot, skipped_snapshots))),
                 Err(error @ SnapshotError::Io { .. }) => return Err(error),
                 Err(error) => skipped_snapshots.push(error),
             }
@@ -367,10 +378,21 @@ impl SnapshotStore {
     fn load_at(&self, shard: ShardId, index: Index) -> Result<Snapshot, SnapshotError> {
         let file = format::snapshot_name(shard, index);
         let bytes = self.disk.read(&file).map_err(|source| io_error("read", &file, source))?;
-        let damaged = |what| SnapshotError::Damaged { file: file.clone(), what };
-        let snapshot = format::decode(bytes).map_err(damaged)?;
+        let snapshot = format::decode(bytes).map_err(|what| SnapshotError::Damaged { file, what })?;
+        self.check_references(shard, index, &snapshot)?;
+        Ok(snapshot)
+    }
+
+    /// Checks that a snapshot matches the name of its file, and that the chunks for a start exist.
+    fn check_references(
+        &self,
+        shard: ShardId,
+        index: Index,
+        snapshot: &Snapshot,
+    ) -> Result<(), SnapshotError> {
         if snapshot.meta.shard != shard || snapshot.meta.index != index {
-            return Err(damaged(SnapshotDamage::Misnamed));
+            let file = format::snapshot_name(shard, index);
+            return Err(SnapshotError::Damaged { file, what: SnapshotDamage::Misnamed });
         }
         match snapshot.chunks.first().filter(|first| first.is_catalog()) {
             // Verify only the catalog: if it is damaged, the previous snapshot with its own catalog is used.
@@ -381,7 +403,7 @@ impl SnapshotStore {
             }
             None => check_chunks(&self.files()?, shard, &snapshot.chunks)?,
         }
-        Ok(snapshot)
+        Ok(())
     }
 
     fn write_chunk(&self, shard: ShardId, chunk: &NewChunk) -> Result<ChunkRef, SnapshotError> {
@@ -406,27 +428,37 @@ impl SnapshotStore {
         name: &str,
         parts: &[&[u8]],
     ) -> Result<(), SnapshotError> {
-        match self.try_write(temporary, name, parts) {
-            Ok(()) => Ok(()),
-            Err(source) => {
-                // Best effort: a leftover is removed at the next start or before the next attempt.
-                let _ = self.disk.remove(temporary);
-                if is_out_of_space(&source) {
-                    return Err(SnapshotError::Full { shard });
-                }
-                Err(io_error("write", name, source))
-            }
+        let pieces = parts.iter().flat_map(|part| part.chunks(SYNC_INTERVAL_BYTES)).map(Ok);
+        self.try_write(temporary, name, pieces)
+            .map_err(|source| self.abandon_write(shard, temporary, name, source))
+    }
+
+    /// Removes the temporary file of a failed write to `name`, and returns the error to report.
+    fn abandon_write(&self, shard: ShardId, temporary: &str, name: &str, source: io::Error) -> SnapshotError {
+        // Best effort: a leftover is removed at the next start or before the next attempt.
+        let _ = self.disk.remove(temporary);
+        if is_out_of_space(&source) { SnapshotError::Full { shard } } else { io_error("write", name, source) }
+    }
+
+    /// Creates an empty file, replacing any existing one.
+    fn recreate(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        match self.disk.remove(name) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => self.disk.create(name),
         }
     }
 
-    fn try_write(&self, temporary: &str, name: &str, parts: &[&[u8]]) -> io::Result<()> {
-        match self.disk.remove(temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = self.disk.create(temporary)?;
+    fn try_write(
+        &self,
+        temporary: &str,
+        name: &str,
+        pieces: impl Iterator<Item = io::Result<impl AsRef<[u8]>>>,
+    ) -> io::Result<()> {
+        let mut file = self.recreate(temporary)?;
         let (mut offset, mut synced) = (0, 0);
-        for piece in parts.iter().flat_map(|part| part.chunks(SYNC_INTERVAL_BYTES)) {
+        for piece in pieces {
+            let piece = piece?;
+            let piece = piece.as_ref();
             if offset - synced >= SYNC_INTERVAL_BYTES {
                 file.sync_data()?;
                 synced = offset;

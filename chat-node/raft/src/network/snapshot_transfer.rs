@@ -4,12 +4,15 @@
 //! Each node compacts its history independently, so two nodes have few chunks in common. A receiver therefore
 //! requests the catalog (the list of segments) first. It keeps its own segments, and requests only the
 //! segments with later messages.
+//!
+//! Neither node holds the state in memory, because the shards are transferred concurrently, and a full node has no
+//! memory for a second copy of its state.
 
 use std::time::Duration;
 
 use chat_catalog::{Catalog, Cutoff};
 use chat_entry::ids::{Index, MAX_COUNTER, MemberId, ShardId};
-use chat_log::snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore};
+use chat_log::snapshot::{ChunkRef, PieceReader, Snapshot, SnapshotError, SnapshotStore, SpooledState};
 
 use crate::{
     network::{
@@ -64,27 +67,31 @@ pub async fn send<F>(
 where
     F: Future<Output = Result<Response, RpcError>>,
 {
-    let loaded = read_in_background(threads, store, move |store| store.load(shard)).await?;
-    let snapshot = loaded.map(|loaded| loaded.snapshot).ok_or(SendError::NoSnapshot)?;
+    let opened = read_in_background(threads, store, move |store| store.open_latest(shard)).await?;
+    let (snapshot, state) = opened.ok_or(SendError::NoSnapshot)?;
     if snapshot.meta.index < index {
         return Err(SendError::TooOld { index });
     }
     let last_included = LastIncluded::from_snapshot(&snapshot)?.encode();
-    let Snapshot { meta, state, chunks, .. } = snapshot;
-    let offer = SnapshotOffer { meta, last_included, chunks, state_bytes: state.len() as u64 };
+    let Snapshot { meta, chunks, .. } = snapshot;
+    let state_bytes = state.remaining_bytes();
+    let offer = SnapshotOffer { meta, last_included, chunks, state_bytes };
     // The receiver reads the chunks that it already has, which takes time.
     let timeout = request_timeout(offer.chunks.iter().map(|chunk| chunk.bytes).sum());
     // With a catalog, the first round transfers the catalog, and the second round the missing segments.
     let rounds = 1 + usize::from(offered_catalog(&offer).is_some());
     let offer = Request::SnapshotOffer(shard.0, offer);
-    let send_pieces = async |chunk: Option<ChunkRef>, bytes: &[u8]| {
-        for (piece, offset) in bytes.chunks(MAX_PIECE_BYTES).zip((0..).step_by(MAX_PIECE_BYTES)) {
-            let piece = SnapshotPiece { chunk, offset, bytes: piece.to_vec().into() };
+    let send_pieces = async |chunk: Option<ChunkRef>, mut reader: PieceReader| -> Result<(), SendError> {
+        let total_bytes = reader.remaining_bytes();
+        for offset in (0..total_bytes).step_by(MAX_PIECE_BYTES) {
+            let read = move |_: &SnapshotStore| Ok((reader.next_piece(MAX_PIECE_BYTES)?, reader));
+            let bytes;
+            (bytes, reader) = read_in_background(threads, store, read).await?;
+            let piece = SnapshotPiece { chunk, offset, bytes: bytes.into() };
             // The receiver responds to a chunk's last piece only after it has written the whole chunk.
-            let timeout = request_timeout(bytes.len() as u64);
-            match call(&Request::SnapshotPiece(shard.0, piece), timeout).await? {
+            match call(&Request::SnapshotPiece(shard.0, piece), request_timeout(total_bytes)).await? {
                 Response::Done => {}
-                other => return Err(RpcError::from_response(other)),
+                other => return Err(RpcError::from_response(other).into()),
             }
         }
         Ok(())
@@ -97,14 +104,20 @@ where
         // Send the latest chunks first, because compaction replaces them soonest.
         wanted.sort_by_key(|chunk| std::cmp::Reverse(chunk.last));
         for chunk in wanted {
-            let bytes =
-                read_in_background(threads, store, move |store| store.read_chunk(shard, &chunk)).await;
-            let bytes = bytes.inspect_err(|_| store.mark_for_repair(shard, chunk))?;
-            send_pieces(Some(chunk), &bytes).await?;
+            let sent = match read_in_background(threads, store, move |store| store.open_chunk(shard, &chunk))
+                .await
+            {
+                Ok(reader) => send_pieces(Some(chunk), reader).await,
+                Err(error) => Err(error.into()),
+            };
+            if matches!(sent, Err(SendError::Snapshot(_))) {
+                store.mark_for_repair(shard, chunk);
+            }
+            sent?;
         }
     }
-    send_pieces(None, &state).await?;
-    match call(&Request::InstallSnapshot(shard.0, vote.into()), request_timeout(state.len() as u64)).await? {
+    send_pieces(None, state).await?;
+    match call(&Request::InstallSnapshot(shard.0, vote.into()), request_timeout(state_bytes)).await? {
         Response::SnapshotInstalled(vote) => Ok(vote.into()),
         other => Err(RpcError::from_response(other).into()),
     }
@@ -179,7 +192,7 @@ struct IncomingSnapshot {
     skipped_up_to: Cutoff,
     /// The chunk that is being received, and the bytes received so far.
     chunk: Option<(ChunkRef, Vec<u8>)>,
-    state: Vec<u8>,
+    state: SpooledState,
 }
 
 impl SnapshotReceiver {
@@ -234,8 +247,14 @@ impl SnapshotReceiver {
                 (missing.into_iter().filter(|chunk| offer.chunks.contains(chunk)).collect(), Some(catalog))
             }
         };
-        self.incoming =
-            Some(IncomingSnapshot { from, offer, catalog, skipped_up_to, chunk: None, state: Vec::new() });
+        self.incoming = Some(IncomingSnapshot {
+            from,
+            offer,
+            catalog,
+            skipped_up_to,
+            chunk: None,
+            state: SpooledState::default(),
+        });
         Ok(wanted)
     }
 
@@ -244,7 +263,8 @@ impl SnapshotReceiver {
         let IncomingSnapshot { offer, chunk, state, .. } = incoming.ok_or(ReceiveError::NotOffered)?;
         let SnapshotPiece { chunk: chunk_ref, offset, bytes } = piece;
         let Some(chunk_ref) = chunk_ref else {
-            return append_piece(state, offset, &bytes, offer.state_bytes);
+            check_piece(state.bytes(), offset, &bytes, offer.state_bytes)?;
+            return Ok(self.store.spool_state(self.shard, state, &bytes)?);
         };
         if !offer.chunks.contains(&chunk_ref) {
             return Err(ReceiveError::UnknownChunk);
@@ -253,7 +273,8 @@ impl SnapshotReceiver {
             Some(present) if present.0 == chunk_ref => present,
             _ => chunk.insert((chunk_ref, Vec::new())),
         };
-        append_piece(so_far, offset, &bytes, chunk_ref.bytes)?;
+        check_piece(so_far.len() as u64, offset, &bytes, chunk_ref.bytes)?;
+        so_far.extend_from_slice(&bytes);
         if so_far.len() as u64 == chunk_ref.bytes
             && let Some((chunk_ref, bytes)) = chunk.take()
         {
@@ -277,7 +298,7 @@ impl SnapshotReceiver {
     pub fn finish_transfer(&mut self, from: MemberId) -> Result<(Index, LastIncluded), ReceiveError> {
         let incoming = self.incoming.take().filter(|incoming| incoming.from == from);
         let IncomingSnapshot { mut offer, catalog, state, .. } = incoming.ok_or(ReceiveError::NotOffered)?;
-        if state.len() as u64 != offer.state_bytes {
+        if state.bytes() != offer.state_bytes {
             return Err(ReceiveError::IncompleteState);
         }
         if let Some(catalog) = catalog {
@@ -291,18 +312,18 @@ impl SnapshotReceiver {
             offer.chunks = files;
         }
         let SnapshotOffer { meta, last_included: place, chunks, .. } = offer;
-        let snapshot = Snapshot { meta, state, chunks, log_metadata: place };
+        let snapshot = Snapshot { meta, state: Vec::new(), chunks, log_metadata: place };
         let place = LastIncluded::from_snapshot(&snapshot)?;
         if meta.index.0.max(place.last.index) >= MAX_COUNTER {
             return Err(ReceiveError::IndexOutOfRange);
         }
-        match self.store.receive_snapshot(snapshot) {
+        match self.store.receive_snapshot(snapshot, &state) {
             Ok(()) => Ok((meta.index, place)),
             // An earlier transfer saved the snapshot, but its install request or the response was lost. The
             // stored snapshot is just as good, since snapshots cover only committed entries.
             Err(SnapshotError::NotNewer { .. }) => {
-                let present = self.store.load(self.shard)?;
-                let present = present.map(|loaded| loaded.snapshot);
+                let present = self.store.open_latest(self.shard)?;
+                let present = present.map(|(snapshot, _)| snapshot);
                 let present = present
                     .filter(|present| present.meta.index >= meta.index)
                     .ok_or(ReceiveError::NewerSnapshotDamaged)?;
@@ -314,15 +335,10 @@ impl SnapshotReceiver {
     }
 }
 
-fn append_piece(
-    buffer: &mut Vec<u8>,
-    offset: u64,
-    bytes: &[u8],
-    total_bytes: u64,
-) -> Result<(), ReceiveError> {
-    if buffer.len() as u64 != offset || offset + bytes.len() as u64 > total_bytes {
+/// Checks that a piece continues the `received_bytes`, and does not exceed `total_bytes`.
+fn check_piece(received_bytes: u64, offset: u64, piece: &[u8], total_bytes: u64) -> Result<(), ReceiveError> {
+    if received_bytes != offset || offset + piece.len() as u64 > total_bytes {
         return Err(ReceiveError::PieceOutOfOrder);
     }
-    buffer.extend_from_slice(bytes);
     Ok(())
 }

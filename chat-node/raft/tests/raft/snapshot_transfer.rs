@@ -9,7 +9,7 @@ use std::{
 use chat_entry::ids::{Index, Lineage, MemberId, Position, ShardId};
 use chat_log::{
     disk::memory::MemoryDisk,
-    snapshot::{NewChunk, NewSnapshot, SnapshotMeta, SnapshotStore},
+    snapshot::{NewChunk, NewSnapshot, SnapshotMeta, SnapshotStore, SpooledState},
 };
 use chat_raft::{
     network::{
@@ -139,7 +139,9 @@ fn chunks_stay_until_their_snapshot_has_arrived() {
     let bytes = leader.read_chunk(SHARD, &sent.chunks[0]).expect("readable");
     follower.receive_chunk(SHARD, &sent.chunks[0], bytes).expect("written");
     save(&follower, 5);
-    follower.receive_snapshot(sent).expect("its chunk is still there");
+    let mut state = SpooledState::default();
+    follower.spool_state(SHARD, &mut state, &sent.state).expect("written");
+    follower.receive_snapshot(sent, &state).expect("its chunk is still there");
 }
 
 /// Runs `save` on another thread and waits briefly for it. The wait is expected to time out if `save` blocks

@@ -5,6 +5,7 @@
 //! deletes older data.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     ops::Range,
     sync::{Mutex, MutexGuard},
@@ -16,8 +17,8 @@ use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
-        ChunkRef, NewSnapshot, Snapshot, SnapshotDamage, SnapshotError, chunks_needed_at_startup,
-        decode_snapshot, encode_snapshot,
+        ChunkRef, EncodedSnapshot, NewSnapshot, Snapshot, SnapshotDamage, SnapshotError,
+        chunks_needed_at_startup, decode_snapshot,
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
@@ -266,15 +267,15 @@ impl ShardSnapshots<'_> {
             chunks.push(kept);
         }
         chunks.sort();
-        let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
-        let object_name = format!("snapshot-{}-{:08x}", new.meta.index, crc32c::crc32c(&bytes));
-        self.upload_object(&object_name, &bytes).await?;
+        let encoded = EncodedSnapshot::new(new, &chunks);
+        let object_name = format!("snapshot-{}-{:08x}", new.meta.index, encoded.crc());
+        self.upload_parts(&object_name, &encoded.pieces(PART_BYTES)).await?;
         let mut active = SnapshotManifest {
             index: new.meta.index,
             sequence,
             oldest_retained_sequence: previous.map_or(0, |previous| previous.sequence),
             object_name,
-            size_bytes: bytes.len() as u64,
+            size_bytes: encoded.size_bytes() as u64,
             chunks: chunks.clone(),
             obsolete_objects: BTreeSet::new(),
         };
@@ -305,9 +306,12 @@ impl ShardSnapshots<'_> {
     }
 
     async fn upload_object(&self, object: &str, bytes: &[u8]) -> Result<(), ApiError> {
-        let parts = part_range(&(0..bytes.len() as u64)).map(|part| {
-            let start = part * PART_BYTES;
-            let payload = Bytes::copy_from_slice(&bytes[start..bytes.len().min(start + PART_BYTES)]);
+        self.upload_parts(object, &bytes.chunks(PART_BYTES).map(Cow::Borrowed).collect::<Vec<_>>()).await
+    }
+
+    async fn upload_parts(&self, object: &str, contents: &[Cow<'_, [u8]>]) -> Result<(), ApiError> {
+        let parts = (0..contents.len()).map(|part| {
+            let payload = Bytes::copy_from_slice(&contents[part]);
             let subject = self.connections.names.part_subject(self.shard, object, part);
             async move { self.connection.publish(&subject, payload, None).await.map(|_| ()) }
         });

@@ -1,13 +1,14 @@
 //! Stores snapshots. A new snapshot is uploaded alongside the active snapshot and then activated atomically.
 
-use bytes::Bytes;
+use std::borrow::Cow;
+
 use chat_entry::ids::{Index, ShardId};
 use chat_features::{Feature, FeatureLevel};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
-        ChunkRef, NewSnapshot, Snapshot, SnapshotDamage, SnapshotError, chunks_needed_at_startup,
-        decode_snapshot, encode_snapshot,
+        ChunkRef, EncodedSnapshot, NewSnapshot, Snapshot, SnapshotDamage, SnapshotError,
+        chunks_needed_at_startup, decode_snapshot,
     },
 };
 use redis::RedisError;
@@ -107,25 +108,27 @@ pub(crate) async fn active_snapshot_key(
     Ok(key.await.map_err(|error| connections.handle_writer_error(&error))?.filter(|key| !key.is_empty()))
 }
 
+type KeyValue<'a> = (String, Cow<'a, [u8]>);
+
 /// Encodes a snapshot, and returns the format version and the key-value pairs to store. `chunks` must be sorted.
 ///
 /// If the snapshot is split, the first pair holds the number of pieces, and each following pair holds one piece.
-pub(crate) fn encode_values(
+pub(crate) fn encode_values<'a>(
     keys: &Keys,
-    new: &NewSnapshot,
+    new: &'a NewSnapshot,
     chunks: &[ChunkRef],
     level: FeatureLevel,
-) -> (u64, Vec<(String, Bytes)>) {
-    let bytes = Bytes::from(encode_snapshot(&new.meta, chunks, &new.log_metadata, &new.state));
-    let key = keys.snapshot(new.meta.shard, new.meta.index, crc32c::crc32c(&bytes));
-    if !level.supports(Feature::ValkeySnapshotPieces) || bytes.len() <= PIECE_BYTES {
-        return (FORMAT_VERSION, vec![(key, bytes)]);
+) -> (u64, Vec<KeyValue<'a>>) {
+    let encoded = EncodedSnapshot::new(new, chunks);
+    let key = keys.snapshot(new.meta.shard, new.meta.index, encoded.crc());
+    let pieces = encoded.pieces(PIECE_BYTES);
+    if !level.supports(Feature::ValkeySnapshotPieces) || pieces.len() == 1 {
+        return (FORMAT_VERSION, vec![(key, pieces.concat().into())]);
     }
-    let (key, pieces) = (Keys::piece_count_key(&key), bytes.chunks(PIECE_BYTES));
-    let mut values = vec![(key.clone(), pieces.len().to_string().into())];
-    values.extend(
-        pieces.enumerate().map(|(number, piece)| (Keys::piece_key(&key, number), bytes.slice_ref(piece))),
-    );
+    let key = Keys::piece_count_key(&key);
+    let mut values = vec![(key.clone(), pieces.len().to_string().into_bytes().into())];
+    values
+        .extend(pieces.into_iter().enumerate().map(|(number, piece)| (Keys::piece_key(&key, number), piece)));
     (FORMAT_VERSION_WITH_PIECES, values)
 }
 

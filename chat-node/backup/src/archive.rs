@@ -36,6 +36,7 @@ const GAPS: &str = "gaps.json";
 /// Name of the file that ends the archive early if a complete backup is impossible. It contains the error.
 const DAMAGE_NOTICE: &str = "damaged";
 const MAX_MANIFEST_BYTES: u64 = 64 << 10;
+const TAR_BLOCK_BYTES: usize = 512;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Size of each numbered history file in the archive (`history-0`, `history-1`, ...), in bytes. It limits how
@@ -128,20 +129,16 @@ pub fn write(
     history: (&SegmentStore, SegmentOptions),
 ) -> io::Result<()> {
     let mut archive = tar::Builder::new(out);
-    let mut add = |path: &str, bytes: &[u8]| {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(bytes.len() as u64);
-        header.set_mode(0o600);
-        archive.append_data(&mut header, path, bytes)
-    };
     let has_segments = room.channels.iter().any(|shard| shard.retention().is_some());
     let format = if has_segments { FORMAT } else { LEGACY_FORMAT };
-    add(MANIFEST, &serde_json::to_vec_pretty(&Versioned { format, rest: manifest })?)?;
-    add("0/state", &room.directory.encode_state())?;
+    add(&mut archive, MANIFEST, &serde_json::to_vec_pretty(&Versioned { format, rest: manifest })?)?;
+    add_streamed(&mut archive, "0/state", room.directory.state_len(), |out| room.directory.write_state(out))?;
     let mut gaps = Vec::new();
     for (number, shard) in (1..).zip(&room.channels) {
         if let Some(retention) = shard.retention() {
-            let out = |chunk: &NewChunk| add(&format!("{number}/{}", chunk.to_ref().name()), &chunk.bytes);
+            let out = |chunk: &NewChunk| {
+                add(&mut archive, &format!("{number}/{}", chunk.to_ref().name()), &chunk.bytes)
+            };
             let (id, state) = (ShardId(number), (shard, &retention));
             let mut shard_gaps = Vec::new();
             let exported = if manifest.is_incomplete {
@@ -152,22 +149,46 @@ pub fn write(
             if let Err(error) = &exported
                 && error.kind() == io::ErrorKind::InvalidData
             {
-                add(&format!("{number}/{DAMAGE_NOTICE}"), error.to_string().as_bytes())?;
+                add(&mut archive, &format!("{number}/{DAMAGE_NOTICE}"), error.to_string().as_bytes())?;
             }
             let catalog = exported?;
             gaps.extend(shard_gaps.into_iter().map(|gap| Gap::new(id, gap)));
-            add(&format!("{number}/catalog"), &catalog.encode().bytes)?;
+            add(&mut archive, &format!("{number}/catalog"), &catalog.encode().bytes)?;
         }
         let chunks = shard.encode_legacy_history(Position(0), HISTORY_FILE_BYTES);
         for (chunk, (_, bytes)) in chunks.into_iter().enumerate() {
-            add(&format!("{number}/history-{chunk}"), &bytes)?;
+            add(&mut archive, &format!("{number}/history-{chunk}"), &bytes)?;
         }
-        add(&format!("{number}/state"), &shard.encode_state())?;
+        add_streamed(&mut archive, &format!("{number}/state"), shard.state_len(), |out| {
+            shard.write_state(out)
+        })?;
     }
     if manifest.is_incomplete {
-        add(GAPS, &serde_json::to_vec_pretty(&gaps)?)?;
+        add(&mut archive, GAPS, &serde_json::to_vec_pretty(&gaps)?)?;
     }
     archive.into_inner()?.flush()
+}
+
+fn add(archive: &mut tar::Builder<impl Write>, path: &str, bytes: &[u8]) -> io::Result<()> {
+    add_streamed(archive, path, bytes.len(), |out| out.write_all(bytes))
+}
+
+/// Adds a file of `size` bytes, which `write_content` writes. The file does not have to be in memory.
+fn add_streamed(
+    archive: &mut tar::Builder<impl Write>,
+    path: &str,
+    size: usize,
+    write_content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(size as u64);
+    header.set_mode(0o600);
+    header.set_path(path)?;
+    header.set_cksum();
+    let out = archive.get_mut();
+    out.write_all(header.as_bytes())?;
+    write_content(out)?;
+    out.write_all(&[0; TAR_BLOCK_BYTES][..size.next_multiple_of(TAR_BLOCK_BYTES) - size])
 }
 
 /// Reads a backup archive, which may be gzip-compressed, and returns its manifest.
@@ -353,6 +374,19 @@ mod tests {
     fn a_backup_is_read_with_and_without_compression() {
         assert_eq!(count_shards(&plain()).unwrap(), 3);
         assert_eq!(count_shards(&compressed()).unwrap(), 3);
+    }
+
+    #[test]
+    fn a_streamed_file_has_the_bytes_that_the_tar_library_writes() {
+        for size in [0, 1, 511, 512, 513] {
+            let (bytes, mut header) = (vec![7; size], tar::Header::new_gnu());
+            let [mut streamed, mut expected] = [(); 2].map(|()| tar::Builder::new(Vec::new()));
+            add(&mut streamed, "1/state", &bytes).unwrap();
+            header.set_size(size as u64);
+            header.set_mode(0o600);
+            expected.append_data(&mut header, "1/state", &bytes[..]).unwrap();
+            assert_eq!(streamed.into_inner().unwrap(), expected.into_inner().unwrap());
+        }
     }
 
     #[test]

@@ -185,6 +185,8 @@ features! {
     OutageRetention = 7,
     /// The log records whether a user quit, lost the connection or was disconnected by an outage.
     QuitCauses = 7,
+    /// All nodes reject new data while [one node is full](history.md#when-memory-runs-out).
+    MemoryShortages = 7,
     /// A server operator can [sign out all users](accounts.md#after-a-rewind).
     SignOutAllUsers = 7,
     /// [Auditoriums](protocol.md#auditoriums), with the channel mode `u`.

@@ -54,6 +54,14 @@ impl PendingSnapshot {
         channels.stored_through()
     }
 
+    /// Returns the size of the encoded state in bytes. Takes as long as encoding, but no memory.
+    pub(crate) fn state_len(&self) -> usize {
+        match &self.state {
+            PendingState::Directory(directory) => directory.state_len(),
+            PendingState::Channels(channels) => channels.state_len(),
+        }
+    }
+
     /// Builds the initial snapshot for a log that is being restored from a backup.
     ///
     /// `catalog` lists the history segments in the backup. If it is `None`, the snapshot of a channel shard

@@ -1,6 +1,6 @@
 //! Recovery: restores a worker's replicas of all shards from snapshots.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use chat_log::{
     local::Recovered,
@@ -15,10 +15,11 @@ use chat_state::{
 };
 
 /// The latest snapshot of each shard, from which a node restores its state at startup. Later entries arrive
-/// through the log subscription.
+/// through the log subscription. Clones share the snapshots.
+#[derive(Clone)]
 pub struct RecoveryPoint {
-    history: StartupChunks,
-    snapshots: BTreeMap<ShardId, Option<Snapshot>>,
+    history: Arc<StartupChunks>,
+    snapshots: BTreeMap<ShardId, Option<Arc<Snapshot>>>,
     shards: u16,
     lineage: Lineage,
 }
@@ -62,8 +63,11 @@ impl RecoveryPoint {
         }
         tracing::debug!(?report, "the log was recovered");
         Self {
-            history: StartupChunks::OnDisk(store),
-            snapshots: std::mem::take(snapshots),
+            history: Arc::new(StartupChunks::OnDisk(store)),
+            snapshots: std::mem::take(snapshots)
+                .into_iter()
+                .map(|(shard, snapshot)| (shard, snapshot.map(Arc::new)))
+                .collect(),
             shards: identity.shards,
             lineage: identity.lineage,
         }
@@ -74,10 +78,10 @@ impl RecoveryPoint {
         let mut snapshots: BTreeMap<_, _> = (0..=shards).map(|shard| (ShardId(shard), None)).collect();
         let mut history = BTreeMap::new();
         for (shard, (snapshot, chunks)) in found.by_shard {
-            snapshots.insert(shard, Some(snapshot));
+            snapshots.insert(shard, Some(Arc::new(snapshot)));
             history.insert(shard, chunks);
         }
-        Self { history: StartupChunks::Loaded(history), snapshots, shards, lineage }
+        Self { history: Arc::new(StartupChunks::Loaded(history)), snapshots, shards, lineage }
     }
 
     /// Returns the number of channel shards.
@@ -97,20 +101,16 @@ impl RecoveryPoint {
 
     /// Returns the snapshots of all shards that have one.
     pub fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
-        self.snapshots.values().flatten()
+        self.snapshots.values().filter_map(Option::as_deref)
     }
 
     /// Restores the state of all shards.
     pub fn restore(&self) -> Result<RestoredState, RecoverError> {
-        let channels = (1..=self.shards).map(|n| self.restore_channel_shard(ShardId(n)));
-        Ok(RestoredState {
-            directory: self.restore_directory()?,
-            channels: channels.collect::<Result<_, _>>()?,
-        })
+        self.clone().into_state()
     }
 
-    /// Restores the state of all shards like [`Self::restore`], but frees each snapshot as soon as its shard
-    /// is restored.
+    /// Restores the state of all shards like [`Self::restore`], but frees each snapshot as soon as all clones have
+    /// restored its shard. Loading then needs no more memory than the state and its largest snapshot.
     pub fn into_state(mut self) -> Result<RestoredState, RecoverError> {
         let directory = self.restore_directory()?;
         let channels = (1..=self.shards).map(|n| {
@@ -139,7 +139,7 @@ impl RecoveryPoint {
     /// [`chunks_needed_at_startup`].
     pub fn read_startup_chunks(&self, snapshot: &Snapshot) -> Result<Cow<'_, [Vec<u8>]>, SnapshotError> {
         let shard = snapshot.meta.shard;
-        match &self.history {
+        match &*self.history {
             StartupChunks::OnDisk(store) => chunks_needed_at_startup(&snapshot.chunks)
                 .iter()
                 .map(|chunk| store.read_chunk(shard, chunk))
@@ -149,6 +149,6 @@ impl RecoveryPoint {
     }
 
     fn snapshot(&self, shard: ShardId) -> Option<&Snapshot> {
-        self.snapshots.get(&shard)?.as_ref()
+        self.snapshots.get(&shard)?.as_deref()
     }
 }

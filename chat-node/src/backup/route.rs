@@ -51,7 +51,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Allows only one backup at a time, because each backup holds an encoded shard in memory.
+/// Allows only one backup at a time, because each backup holds a chunk of history and an old state in memory.
 static BACKUP_PERMIT: Semaphore = Semaphore::const_new(1);
 
 pub(crate) async fn handle_request(

@@ -23,7 +23,7 @@ pub(crate) fn compute_consistent_cut(
     entries: &[StoredEntry],
 ) -> Result<Vec<Index>, Cause> {
     let start = RecoveryPoint::from_store(snapshots, shards, Lineage::default());
-    let RestoredState { directory, channels } = start.restore()?;
+    let RestoredState { directory, channels } = start.into_state()?;
     let decode = |StoredEntry { shard, index, time_ms, payload }: &StoredEntry| {
         let entry = Entry::decode_proposals(*index, *time_ms, payload);
         entry.map(|entry| (*shard, entry)).map_err(|source| ReadError::Unreadable {

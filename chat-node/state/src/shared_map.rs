@@ -1,4 +1,4 @@
-//! A sorted copy-on-write map for the directory shard's large collections, which have an entry per account.
+//! A sorted copy-on-write map for the large collections, which have an entry per account, user or channel.
 //!
 //! The entries are stored in pages that clones of the map share. A snapshot therefore copies one pointer per
 //! page, and a later change copies only the page that it affects. Pages also have less unused capacity than
@@ -203,6 +203,26 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, V)> {
+        self.pages.into_iter().flat_map(|page| Arc::unwrap_or_clone(page.entries))
+    }
+
+    /// Removes the entries for which `keep` is false. Copies only the pages that change.
+    pub(crate) fn retain(&mut self, keep: impl Fn(&K, &V) -> bool) {
+        self.pages.retain_mut(|page| {
+            if page.entries.iter().all(|(key, value)| keep(key, value)) {
+                return true;
+            }
+            let entries = Arc::make_mut(&mut page.entries);
+            entries.retain(|(key, value)| keep(key, value));
+            entries.shrink_to_fit();
+            let Some((first_key, _)) = entries.first() else { return false };
+            page.first_key = first_key.clone();
+            true
+        });
+        self.len = self.pages.iter().map(|page| page.entries.len()).sum();
+    }
+
     /// Calls `update` for each entry. It may replace a key only with an equal key.
     pub(crate) fn update_entries(&mut self, mut update: impl FnMut(&mut K, &mut V)) {
         for page in &mut self.pages {
@@ -214,12 +234,18 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
+impl<K: Ord + Clone, V: Clone> Extend<(K, V)> for SharedMap<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
+        for (key, value) in entries {
+            self.insert(key, value);
+        }
+    }
+}
+
 impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = Self::default();
-        for (key, value) in entries {
-            map.insert(key, value);
-        }
+        map.extend(entries);
         map
     }
 }
@@ -295,6 +321,11 @@ mod tests {
                         Some(value) => prop_assert_eq!(map.insert(key, value), expected.insert(key, value)),
                         None => prop_assert_eq!(map.remove(&key), expected.remove(&key)),
                     }
+                }
+                if count % 4 == 0 {
+                    let is_kept = |key: u32| key > start || key.is_multiple_of(3);
+                    map.retain(|key, _| is_kept(*key));
+                    expected.retain(|key, _| is_kept(*key));
                 }
                 prop_assert!(earlier.iter().eq(&expected_earlier));
                 prop_assert!((0..1_300).all(|key| map.get(&key) == expected.get(&key)));

@@ -1,7 +1,10 @@
 //! Encoding of snapshots. Equal states encode to equal bytes. The first byte is the format version, and the
 //! second is the content type.
 
+use std::io;
+
 use chat_features::FeatureLevel;
+use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -10,6 +13,9 @@ use crate::{
 };
 
 const VERSION: u8 = 3;
+
+/// Number of bytes that a streaming [`Encoder`] collects before it writes them.
+const STREAM_BUFFER_BYTES: usize = 64 << 10;
 
 /// The kind of data in a snapshot, stored in its second byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +49,93 @@ pub enum RestoreError {
     Inconsistent(&'static str),
 }
 
+/// Collects the bytes of a snapshot in memory, or passes them on to a writer.
+pub(crate) struct Encoder<'a> {
+    buffer: Vec<u8>,
+    /// The writer, or `None` if all bytes stay in `buffer`.
+    out: Option<&'a mut dyn io::Write>,
+    flushed_bytes: usize,
+    /// The first error of the writer. Later bytes are discarded.
+    result: io::Result<()>,
+}
+
+impl<'a> Encoder<'a> {
+    /// Preallocates `expected_bytes` to avoid reallocating a large buffer.
+    pub(crate) fn in_memory(expected_bytes: usize) -> Self {
+        Self { buffer: Vec::with_capacity(expected_bytes), out: None, flushed_bytes: 0, result: Ok(()) }
+    }
+
+    pub(crate) fn streaming(out: &'a mut dyn io::Write) -> Self {
+        Self { out: Some(out), ..Self::in_memory(2 * STREAM_BUFFER_BYTES) }
+    }
+
+    /// Encodes the snapshot header and `value`.
+    pub(crate) fn start(&mut self, content: ContentType, value: &impl Serialize) {
+        self.buffer.extend([VERSION, content as u8]);
+        encode_extension(self, value);
+    }
+
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.flushed_bytes + self.buffer.len()
+    }
+
+    /// Returns the bytes of an in-memory encoder.
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.buffer
+    }
+
+    /// Writes the last bytes of a streaming encoder.
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        self.flush();
+        self.result
+    }
+
+    #[cold]
+    fn flush(&mut self) {
+        let Some(out) = &mut self.out else { return };
+        if self.result.is_ok() {
+            self.result = out.write_all(&self.buffer);
+        }
+        self.flushed_bytes += self.buffer.len();
+        self.buffer.clear();
+    }
+
+    #[inline]
+    fn flush_if_full(&mut self) {
+        if self.out.is_some() && self.buffer.len() >= STREAM_BUFFER_BYTES {
+            self.flush();
+        }
+    }
+}
+
+impl Flavor for &mut Encoder<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.flush_if_full();
+        self.buffer.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.flush_if_full();
+        self.buffer.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
+}
+
 /// Encodes `value` with a snapshot header. Preallocates `expected_bytes` to avoid reallocating a large
 /// buffer.
 pub(crate) fn encode(content: ContentType, value: &impl Serialize, expected_bytes: usize) -> Vec<u8> {
-    let mut start = Vec::with_capacity(expected_bytes);
-    start.extend([VERSION, content as u8]);
-    postcard::to_extend(value, start).expect("writing to memory does not fail")
+    let mut encoder = Encoder::in_memory(expected_bytes);
+    encoder.start(content, value);
+    encoder.into_bytes()
 }
 
 /// Appends `value` to an encoded snapshot. Used for state that was added after the snapshot format was
@@ -56,8 +143,9 @@ pub(crate) fn encode(content: ContentType, value: &impl Serialize, expected_byte
 ///
 /// No new format version is needed. The value is tied to a feature level, and binaries that do not support
 /// that level never read the snapshot.
-pub(crate) fn encode_extension(bytes: &mut Vec<u8>, value: &impl Serialize) {
-    *bytes = postcard::to_extend(value, std::mem::take(bytes)).expect("writing to memory does not fail");
+pub(crate) fn encode_extension(encoder: &mut Encoder<'_>, value: &impl Serialize) {
+    postcard::serialize_with_flavor(value, encoder)
+        .expect("the encoder records errors instead of returning them");
 }
 
 /// Decodes the next value that [`encode_extension`] appended to a snapshot, and advances `remaining` past it.

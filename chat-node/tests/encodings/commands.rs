@@ -10,9 +10,9 @@ use chat_state::{
         Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction, Fact,
         FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate,
         HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank,
-        Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession,
-        PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause, SignInProof,
-        SignedIn, Target, TokenHash, UserModes, VapidKey,
+        MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel,
+        OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause,
+        SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -216,6 +216,7 @@ fn directory_commands() -> Vec<DirectoryCommand> {
             cause: QuitCause::Outage,
             reason: "gone".into(),
         },
+        DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Critical)),
     ]
 }
 
@@ -492,6 +493,7 @@ pub(crate) fn add_samples(list: &mut SampleList) {
         "disconnect-action",
         vec![DisconnectAction::Detach, DisconnectAction::DetachForRelocation, DisconnectAction::Close],
     );
+    list.add_variants("memory-shortage", vec![MemoryShortage::Full, MemoryShortage::Critical]);
     add_identity_provider_samples(list);
     add_file_samples(list);
     add_push_samples(list);

@@ -83,11 +83,6 @@ pub(crate) fn peak_anonymous_memory(pid: u32) -> Result<u64> {
     Ok(peak_memory(pid)?.saturating_sub(file_bytes))
 }
 
-/// Resets the peak RSS of a process to its current RSS.
-pub(crate) fn reset_peak_memory(pid: u32) -> Result<()> {
-    Ok(fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
-}
-
 fn status_field_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix(field));

@@ -7,6 +7,7 @@ mod disconnect;
 mod file;
 mod hook;
 mod identity_provider;
+mod memory_shortage;
 mod message;
 mod modes;
 mod nested;
@@ -29,6 +30,7 @@ pub use self::{
     hook::{HookMessage, HookRate, IdempotencyKey},
     identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, is_typing_tag, reaction_bytes},
+    memory_shortage::MemoryShortage,
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     preference::{NotificationLevel, Preference},
     push::{PushCommand, PushTarget, VapidKey},
@@ -367,6 +369,8 @@ pub enum DirectoryCommand {
         cause: QuitCause,
         reason: String,
     },
+    /// Reports that the proposing node is short of memory, or with `None` that the shortage has ended.
+    SetMemoryShortage(Option<MemoryShortage>),
 }
 
 impl DirectoryCommand {
@@ -427,6 +431,7 @@ impl DirectoryCommand {
             Self::Push(_) => Some(Feature::Push),
             Self::SignOutAllUsers => Some(Feature::SignOutAllUsers),
             Self::Disconnect { .. } => Some(Feature::QuitCauses),
+            Self::SetMemoryShortage(_) => Some(Feature::MemoryShortages),
         }
     }
 

@@ -130,6 +130,13 @@ impl SnapshotWriter {
         Ok(prepared)
     }
 
+    /// Returns the size in bytes that the state would have in a snapshot, without writing one.
+    pub fn measure(&mut self, pending: &PendingSnapshot) -> usize {
+        let bytes = pending.state_len();
+        self.last_state_sizes.insert(pending.meta.shard, bytes);
+        bytes
+    }
+
     fn prepare_with_capacity(
         &mut self,
         pending: &PendingSnapshot,

@@ -4,7 +4,7 @@
 //! Each entry also records whether the account is exempt from the channel's `+i` and `+k` modes. Entries
 //! persist after the account disconnects, and even after the channel is deleted.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -24,14 +24,14 @@ use crate::{
 /// The channels that each account has joined, keyed by account and then by case-folded channel name.
 ///
 /// Only stored once the feature level supports `Feature::AccountChannels`.
-pub(super) type AccountChannels = BTreeMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
+pub(super) type AccountChannels = SharedMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
 
 /// The inverse of [`AccountChannels`], used to list the accounts that have joined a channel.
 pub(super) type AccountsByChannel = SharedMap<(ChannelId, AccountNumber)>;
 
 pub(super) fn index_accounts_by_channel(account_channels: &AccountChannels) -> AccountsByChannel {
     let mut index = AccountsByChannel::default();
-    for (account, channels) in account_channels {
+    for (account, channels) in account_channels.iter() {
         for (_, entry) in channels.iter() {
             index.insert((entry.channel, *account), ());
         }
@@ -149,7 +149,7 @@ impl ChannelShard {
         // An existing entry may refer to an earlier channel with the same name.
         let _ = self.remove_account_channel_by_name(account, &entry.name);
         self.indexes.accounts_by_channel.insert((channel, account), ());
-        let channels = Arc::make_mut(self.account_channels.entry(account).or_default());
+        let channels = Arc::make_mut(self.account_channels.get_or_default(&account));
         channels.insert(channel_name_key(&entry.name), entry);
         if channels.len() > max_channels
             && let Some(oldest) = channels

@@ -20,6 +20,7 @@ use crate::{
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
     names::folded,
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// Maximum number of invitations per channel.
@@ -28,7 +29,7 @@ use crate::{
 /// account must not expire.
 const MAX_TOTAL_INVITATIONS: usize = 10_000;
 
-pub(super) type AdmissionStates = BTreeMap<ChannelId, Arc<AdmissionState>>;
+pub(super) type AdmissionStates = SharedMap<ChannelId, Arc<AdmissionState>>;
 
 /// The state that decides who may join a channel: its invitations, and the event positions at which `+i`,
 /// `+k` and each ban were set.
@@ -51,7 +52,7 @@ impl ChannelShard {
     }
 
     fn admission_state_mut(&mut self, channel: ChannelId) -> &mut AdmissionState {
-        Arc::make_mut(self.admission_states.entry(channel).or_default())
+        Arc::make_mut(self.admission_states.get_or_default(&channel))
     }
 
     pub(super) fn migrate_legacy_invitations(&mut self) {

@@ -112,7 +112,7 @@ impl ChannelShard {
             self.record_absence(*channel, user, prefix, cause);
             self.remove_member(*channel, user);
         }
-        if !self.departed_account_users.contains(&user) {
+        if !self.departed_account_users.contains_key(&user) {
             for key in self.direct_lanes_of(PersonId::Guest(user)).collect::<Vec<_>>() {
                 self.leave_conversation(user, key);
             }
@@ -131,7 +131,7 @@ impl ChannelShard {
     /// be called before the user is removed from the shard.
     pub(super) fn retain_direct_conversations(&mut self, user: UserId) {
         if !self.state.forgotten.contains_key(&user) {
-            self.departed_account_users.insert(user);
+            self.departed_account_users.insert(user, ());
         }
     }
 
@@ -140,7 +140,7 @@ impl ChannelShard {
     /// The messages are stored while the user is in the room. They are kept afterwards only if the user was
     /// signed in to an account.
     pub(super) fn stores_direct_messages_of(&self, user: UserId) -> bool {
-        !self.state.forgotten.contains_key(&user) || self.departed_account_users.contains(&user)
+        !self.state.forgotten.contains_key(&user) || self.departed_account_users.contains_key(&user)
     }
 
     /// Returns the subset of `one` and `other` whose direct messages are stored in this shard.

@@ -165,7 +165,7 @@ impl ChannelShard {
             && message.author().is_none()
             && sender != UserId::HOOK
         {
-            self.user_accounts.wrote_as_guest.insert(sender);
+            self.user_accounts.wrote_as_guest.insert(sender, ());
         }
         if *number == 0 {
             return;

@@ -74,9 +74,10 @@ use crate::{
     common::CommonState,
     ids::{ChannelId, Index, Lineage, PersonId, Position, ShardId, UserId},
     replay_buffer::ReplayBuffer,
+    shared_map::SharedMap,
 };
 
-type Identities = BTreeMap<UserId, Identity>;
+type Identities = SharedMap<UserId, Identity>;
 
 /// The state machine of one channel shard: its channels, their members, and the message history.
 #[derive(Clone, Debug)]
@@ -98,7 +99,7 @@ pub struct ChannelShard {
     /// Users who left the room while signed in to an account. Their direct messages are retained.
     ///
     /// Included in snapshots once the feature level supports `Feature::PersistentConversations`.
-    departed_account_users: BTreeSet<UserId>,
+    departed_account_users: SharedMap<UserId>,
     /// The message rate limit of each channel.
     ///
     /// Included in snapshots once the feature level supports `Feature::FloodLimits`.
@@ -146,21 +147,21 @@ pub(crate) struct State {
     pub(crate) common: CommonState,
     /// Number of channel shards in the room.
     shards: u16,
-    channels: BTreeMap<ChannelId, Arc<Channel>>,
-    participants: BTreeMap<UserId, Arc<Participant>>,
-    forgotten: BTreeMap<UserId, Forgotten>,
+    channels: SharedMap<ChannelId, Arc<Channel>>,
+    participants: SharedMap<UserId, Arc<Participant>>,
+    forgotten: SharedMap<UserId, Forgotten>,
     /// The directory shard's event position of the latest departure whose record was pruned from `forgotten`.
     pruned_through: Position,
     /// For each other shard, how far its direct messages have been copied to this shard.
     copy_cursors: BTreeMap<ShardId, CopyCursor>,
     /// The last membership state of users who left a channel, keyed by the position of the PART or KICK
     /// event. An entry is removed when its event is evicted from the replay buffer.
-    departed_members: BTreeMap<Position, Member>,
+    departed_members: SharedMap<Position, Member>,
     /// For each channel, the position of its latest event that was evicted from the replay buffer.
-    last_evicted_in_channel: BTreeMap<ChannelId, Position>,
+    last_evicted_in_channel: SharedMap<ChannelId, Position>,
     /// For each user, the position of the latest user-specific event, such as a direct message, that was
     /// evicted from the replay buffer.
-    last_evicted_for_user: BTreeMap<UserId, Position>,
+    last_evicted_for_user: SharedMap<UserId, Position>,
 }
 
 /// Lookup indexes that are rebuilt from the state when a snapshot is restored.
@@ -186,24 +187,24 @@ impl ChannelShard {
             state: State {
                 common: CommonState::new(shard, lineage),
                 shards,
-                channels: BTreeMap::new(),
-                participants: BTreeMap::new(),
-                forgotten: BTreeMap::new(),
+                channels: SharedMap::default(),
+                participants: SharedMap::default(),
+                forgotten: SharedMap::default(),
                 pruned_through: Position(0),
                 copy_cursors: BTreeMap::new(),
-                departed_members: BTreeMap::new(),
-                last_evicted_in_channel: BTreeMap::new(),
-                last_evicted_for_user: BTreeMap::new(),
+                departed_members: SharedMap::default(),
+                last_evicted_in_channel: SharedMap::default(),
+                last_evicted_for_user: SharedMap::default(),
             },
             absences: Absences::default(),
             registrations: Registrations::new(),
-            identities: Identities::new(),
-            departed_account_users: BTreeSet::new(),
+            identities: Identities::default(),
+            departed_account_users: SharedMap::default(),
             flood_limits: FloodLimits::default(),
             undeclared: UndeclaredChannels::new(),
             user_accounts: UserAccounts::default(),
-            admission_states: AdmissionStates::new(),
-            account_channels: AccountChannels::new(),
+            admission_states: AdmissionStates::default(),
+            account_channels: AccountChannels::default(),
             kept_channels: BTreeSet::new(),
             hooks: Hooks::new(),
             last_evicted_presence: BTreeMap::new(),

@@ -7,13 +7,14 @@ use crate::channels::{State, sender_sessions::RecentMessageIds};
 impl State {
     /// Clears the message IDs of every session, so that duplicates are no longer detected.
     pub(super) fn forget_message_ids(&mut self) {
-        for participant in self.participants.values_mut().map(Arc::make_mut) {
+        self.participants.update_entries(|_, participant| {
+            let participant = Arc::make_mut(participant);
             let sessions: Vec<_> = participant.sessions.iter().map(|(session, _)| *session).collect();
             for session in sessions {
                 if let Some(sender) = participant.sessions.get_mut(&session) {
                     sender.ids = RecentMessageIds::default();
                 }
             }
-        }
+        });
     }
 }

@@ -149,7 +149,7 @@ impl ChannelShard {
     pub(super) fn validate_session(&mut self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         self.state.reject_forgotten_user(origin.user, proposal.directory_position)?;
-        let participant = Arc::make_mut(self.state.participants.entry(origin.user).or_default());
+        let participant = Arc::make_mut(self.state.participants.get_or_default(&origin.user));
         match participant.sessions.get_mut(&origin.session) {
             Some(sender) => raise_generation(sender, origin.generation)?,
             None => {
@@ -217,7 +217,7 @@ impl State {
     }
 
     pub(super) fn participant_mut(&mut self, user: UserId) -> &mut Participant {
-        Arc::make_mut(self.participants.entry(user).or_default())
+        Arc::make_mut(self.participants.get_or_default(&user))
     }
 }
 

@@ -4,7 +4,8 @@
 //! `legacy_snapshot.rs`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+    collections::{BTreeSet, HashSet, VecDeque},
+    io,
     sync::Arc,
 };
 
@@ -29,7 +30,8 @@ use crate::{
     names::folded,
     provenance::VersionVector,
     replay_buffer::ReplayBuffer,
-    snapshot::{ContentType, RestoreError, decode_extension, decode_state, encode, encode_extension},
+    shared_map::SharedMap,
+    snapshot::{ContentType, Encoder, RestoreError, decode_extension, decode_state, encode_extension},
 };
 
 /// A point-in-time copy of a channel shard's state.
@@ -42,7 +44,7 @@ pub struct Snapshot {
     absences: Absences,
     registrations: Registrations,
     identities: Identities,
-    forgotten_with_account: BTreeSet<UserId>,
+    forgotten_with_account: SharedMap<UserId>,
     flood_limits: FloodLimits,
     undeclared: UndeclaredChannels,
     user_accounts: UserAccounts,
@@ -94,6 +96,20 @@ impl Snapshot {
 
     /// Like [`Self::encode_state`], but allocates the buffer with room for at least `capacity` bytes.
     pub fn encode_state_with_capacity(&self, capacity: usize) -> Vec<u8> {
+        self.encode(Encoder::in_memory(capacity.max(self.replay_buffer.estimated_bytes()))).into_bytes()
+    }
+
+    /// Writes the result of [`Self::encode_state`] to `out`, without holding it in memory.
+    pub fn write_state(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        self.encode(Encoder::streaming(out)).finish()
+    }
+
+    /// Returns the length of the result of [`Self::encode_state`]. Takes as long as encoding, but no memory.
+    pub fn state_len(&self) -> usize {
+        self.encode(Encoder::streaming(&mut io::sink())).encoded_len()
+    }
+
+    fn encode<'a>(&self, mut bytes: Encoder<'a>) -> Encoder<'a> {
         let (mut in_history, mut index) = (HashSet::new(), Vec::new());
         if let History::Legacy(legacy) = &self.history {
             let own = legacy.records().filter(|record| record.source == self.state.common.shard);
@@ -114,8 +130,7 @@ impl Snapshot {
             })
             .collect();
         let stored = (&self.state, self.replay_buffer.oldest(), events, index);
-        let mut bytes =
-            encode(ContentType::Channels, &stored, capacity.max(self.replay_buffer.estimated_bytes()));
+        bytes.start(ContentType::Channels, &stored);
         // This extension also holds the state of the other features of its level.
         if self.level().supports(Feature::AbsentMembers) {
             let added = (
@@ -241,7 +256,7 @@ impl ChannelShard {
         let ((mut state, oldest, events, index), mut added): (Stored, _) =
             decode_state(ContentType::Channels, state)?;
         let level = state.common.level;
-        type Added = (Absences, Registrations, Identities, BTreeSet<UserId>, FloodLimits);
+        type Added = (Absences, Registrations, Identities, SharedMap<UserId>, FloodLimits);
         let (absences, registrations, identities, departed_account_users, flood_limits): Added =
             decode_extension(level.supports(Feature::AbsentMembers), &mut added)?;
         state.common.unconfirmed_jump =

@@ -19,6 +19,7 @@ use crate::{
     event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, UserId},
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// How long a shard remembers that an account was deleted. This outlasts any in-flight command that still
@@ -31,14 +32,14 @@ const DELETED_ACCOUNT_RETENTION_MS: u64 = 86_400_000;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct UserAccounts {
     /// The account that each user is signed in to, as far as this shard has been told.
-    pub(super) accounts: BTreeMap<UserId, AccountNumber>,
+    pub(super) accounts: SharedMap<UserId, AccountNumber>,
     /// For each member who joined a channel without an invitation (`+i`) or without the key (`+k`), which of
     /// those two checks the member satisfied.
     ///
     /// Members who satisfied both checks have no entry.
-    pub(super) exemptions_at_join: BTreeMap<(UserId, ChannelId), JoinExemptions>,
+    pub(super) exemptions_at_join: SharedMap<(UserId, ChannelId), JoinExemptions>,
     /// Current users who may have sent messages without being signed in to an account.
-    pub(super) wrote_as_guest: BTreeSet<UserId>,
+    pub(super) wrote_as_guest: SharedMap<UserId>,
     /// Users who chatted as guests, then signed in, and have since quit.
     ///
     /// Each value holds the account that the user signed in to, and an upper bound on the timestamps of the
@@ -47,7 +48,7 @@ pub(super) struct UserAccounts {
     former_guests_by_account: BTreeSet<(AccountNumber, UserId)>,
     /// The last nick of each guest who has left the room. An entry is retained while the guest has direct
     /// conversations.
-    pub(super) last_nicks: BTreeMap<UserId, Arc<str>>,
+    pub(super) last_nicks: SharedMap<UserId, Arc<str>>,
     /// Recently deleted accounts.
     deleted_accounts: BTreeMap<AccountNumber, AccountDeletion>,
 }
@@ -62,7 +63,7 @@ impl ChannelShard {
     /// Migrates the state to the feature level that introduces account numbers. Older messages and
     /// invitations refer only to user IDs.
     pub(super) fn migrate_to_account_numbers(&mut self) {
-        self.user_accounts.wrote_as_guest = self.state.participants.keys().copied().collect();
+        self.user_accounts.wrote_as_guest = self.state.participants.keys().map(|user| (*user, ())).collect();
         self.migrate_legacy_invitations();
     }
 
@@ -85,7 +86,7 @@ impl ChannelShard {
 
     /// Returns whether this shard may have messages that `user` sent or received as a guest.
     pub fn has_guest_messages(&self, user: UserId) -> bool {
-        self.user_accounts.wrote_as_guest.contains(&user)
+        self.user_accounts.wrote_as_guest.contains_key(&user)
             || self.has_direct_conversations(PersonId::Guest(user))
     }
 

@@ -148,6 +148,7 @@ impl Directory {
             DirectoryCommand::SetFaultTolerance { revision, node_failures } => {
                 self.set_tolerance(node, *revision, *node_failures)
             }
+            DirectoryCommand::SetMemoryShortage(shortage) => self.set_memory_shortage(node, *shortage),
             DirectoryCommand::Nick { nick } => self.change_nick(self.requesting_user(proposal)?, nick),
             DirectoryCommand::Away { message } => {
                 let Origin { user, session, .. } = self.validated_origin(proposal)?;

@@ -12,6 +12,7 @@ use crate::{
     ids::{SessionId, UserId},
     names::truncate,
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// The special away message of a client that is connected but unattended, such as a phone app in the
@@ -22,7 +23,7 @@ pub const BACKGROUND_AWAY_MESSAGE: &str = "*";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AwaySessions {
-    messages: BTreeMap<SessionId, String>,
+    messages: SharedMap<SessionId, String>,
     /// Users who became away when their last active session closed, and for whom this has not been announced
     /// yet. The value is the closed session.
     unannounced: BTreeMap<UserId, SessionId>,

@@ -1,6 +1,6 @@
 //! Hidden hosts (IRC cloaks), which other users see instead of a client's IP address.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -9,6 +9,7 @@ use crate::{
     command::HostKey,
     directory::{Directory, User},
     ids::UserId,
+    shared_map::SharedMap,
 };
 
 /// The last DNS label of every hidden host. It cannot clash with a real IP address or host name.
@@ -27,7 +28,7 @@ pub struct HiddenHosts {
     /// hidden hosts remain valid.
     key: Option<HostKey>,
     /// The real address of each user whose host is hidden.
-    addresses: BTreeMap<UserId, Arc<str>>,
+    addresses: SharedMap<UserId, Arc<str>>,
 }
 
 impl HiddenHosts {

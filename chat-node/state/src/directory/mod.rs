@@ -9,6 +9,7 @@
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
+//! - Nodes that are short of memory: `memory_shortages.rs`.
 //! - Uploaded files: `files.rs`.
 //! - Push notifications: `push.rs`.
 
@@ -28,6 +29,7 @@ mod former_users;
 mod hidden_hosts;
 mod mailboxes;
 mod managed_accounts;
+mod memory_shortages;
 mod nodes;
 mod preferences;
 mod push;
@@ -63,7 +65,10 @@ pub use self::{
     snapshot::Snapshot,
     tolerance::Tolerance,
 };
-use self::{away::AwaySessions, detached_sessions::DetachedSessions, preferences::Preferences};
+use self::{
+    away::AwaySessions, detached_sessions::DetachedSessions, memory_shortages::MemoryShortages,
+    preferences::Preferences,
+};
 use crate::{
     channels::MAX_FORGOTTEN_USERS,
     command::{QuitCause, TokenHash, UserModes},
@@ -98,6 +103,7 @@ pub struct Directory {
     away: AwaySessions,
     preferences: Preferences,
     files: FileList,
+    memory_shortages: MemoryShortages,
     pub(crate) replay_buffer: ReplayBuffer,
     /// Maps each case-folded nick to its owner, including users that are being removed from the room. Rebuilt
     /// when a snapshot is loaded.
@@ -123,8 +129,8 @@ pub(crate) struct State {
     /// duplicate of a registration, which would otherwise register the node again.
     ended_incarnations: Vec<(MemberId, u64)>,
     users: SharedMap<UserId, Arc<User>>,
-    sessions: BTreeMap<SessionId, Arc<Session>>,
-    closing: BTreeMap<UserId, Arc<ClosingUser>>,
+    sessions: SharedMap<SessionId, Arc<Session>>,
+    closing: SharedMap<UserId, Arc<ClosingUser>>,
     /// The users whose nicks were most recently released, keyed by the log position of the release.
     released_nicks: BTreeMap<Position, UserId>,
 }
@@ -243,8 +249,8 @@ impl Directory {
                 nodes: BTreeMap::new(),
                 ended_incarnations: Vec::new(),
                 users: SharedMap::default(),
-                sessions: BTreeMap::new(),
-                closing: BTreeMap::new(),
+                sessions: SharedMap::default(),
+                closing: SharedMap::default(),
                 released_nicks: BTreeMap::new(),
             },
             tolerance: None,
@@ -256,6 +262,7 @@ impl Directory {
             away: AwaySessions::default(),
             preferences: Preferences::default(),
             files: FileList::default(),
+            memory_shortages: MemoryShortages::new(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             nicks: SharedMap::default(),
             tokens: BTreeMap::new(),

@@ -85,6 +85,7 @@ impl Directory {
     fn end_incarnation(&mut self, incarnation: Incarnation) -> Vec<SessionId> {
         let Some(node) = self.state.nodes.remove(&incarnation) else { return Vec::new() };
         self.state.common.producers.drop_node(incarnation);
+        self.memory_shortages.remove(&incarnation);
         self.state.ended_incarnations.push((node.member, node.nonce));
         if self.state.ended_incarnations.len() > MAX_ENDED_INCARNATIONS {
             self.state.ended_incarnations.remove(0);

@@ -36,13 +36,13 @@ impl State {
         let cause = |stored: Option<&QuitCause>, reason: &str| {
             if are_stored { stored.copied().unwrap_or_default() } else { compatibility::quit_cause(reason) }
         };
-        for (id, session) in &mut self.sessions {
+        self.sessions.update_entries(|id, session| {
             let session = Arc::make_mut(session);
             session.disconnect_cause = cause(stored.sessions.get(id), &session.disconnect_reason);
-        }
-        for (id, closing) in &mut self.closing {
+        });
+        self.closing.update_entries(|id, closing| {
             let closing = Arc::make_mut(closing);
             closing.cause = cause(stored.users.get(id), &closing.reason);
-        }
+        });
     }
 }

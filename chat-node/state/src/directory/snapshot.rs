@@ -1,13 +1,13 @@
 //! Snapshot and restore of the directory.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use chat_features::{Feature, FeatureLevel};
 
 use crate::{
     directory::{
         Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
-        detached_sessions::DetachedSessions, preferences::Preferences,
+        detached_sessions::DetachedSessions, memory_shortages::MemoryShortages, preferences::Preferences,
     },
     event::Event,
     ids::{Index, Lineage, Position},
@@ -15,7 +15,7 @@ use crate::{
     provenance::{Restores, VersionVector},
     replay_buffer::ReplayBuffer,
     shared_map::SharedMap,
-    snapshot::{ContentType, RestoreError, decode_extension, decode_state, encode, encode_extension},
+    snapshot::{ContentType, Encoder, RestoreError, decode_extension, decode_state, encode_extension},
 };
 
 /// A point-in-time copy of the directory's state, to be encoded on another thread.
@@ -33,6 +33,7 @@ pub struct Snapshot {
     away: AwaySessions,
     preferences: Preferences,
     files: FileList,
+    memory_shortages: MemoryShortages,
     replay_buffer: ReplayBuffer,
 }
 
@@ -75,10 +76,23 @@ impl Snapshot {
 
     /// Encodes the state into a buffer that is allocated with room for at least `capacity` bytes.
     pub fn encode_state_with_capacity(&self, capacity: usize) -> Vec<u8> {
+        self.encode(Encoder::in_memory(capacity.max(self.replay_buffer.estimated_bytes()))).into_bytes()
+    }
+
+    /// Writes the result of [`Self::encode_state`] to `out`, without holding it in memory.
+    pub fn write_state(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        self.encode(Encoder::streaming(out)).finish()
+    }
+
+    /// Returns the length of the result of [`Self::encode_state`]. Takes as long as encoding, but no memory.
+    pub fn state_len(&self) -> usize {
+        self.encode(Encoder::streaming(&mut io::sink())).encoded_len()
+    }
+
+    fn encode<'a>(&self, mut bytes: Encoder<'a>) -> Encoder<'a> {
         let events: Vec<&Arc<Event>> = self.replay_buffer.after(Position(0)).collect();
         let stored = (&self.state, self.replay_buffer.oldest(), events);
-        let mut bytes =
-            encode(ContentType::Directory, &stored, capacity.max(self.replay_buffer.estimated_bytes()));
+        bytes.start(ContentType::Directory, &stored);
         // This extension also holds the state of the other features of its level.
         if self.level().supports(Feature::ChangeableTolerance) {
             encode_extension(
@@ -122,6 +136,9 @@ impl Snapshot {
         if self.level().supports(Feature::QuitCauses) {
             encode_extension(&mut bytes, &self.state.quit_causes());
         }
+        if self.level().supports(Feature::MemoryShortages) {
+            encode_extension(&mut bytes, &self.memory_shortages);
+        }
         bytes
     }
 }
@@ -139,6 +156,7 @@ impl Directory {
             away: self.away.clone(),
             preferences: self.preferences.clone(),
             files: self.files.clone(),
+            memory_shortages: self.memory_shortages.clone(),
             replay_buffer: self.replay_buffer.clone(),
         }
     }
@@ -172,6 +190,7 @@ impl Directory {
         (state.common.user_changes, restores) =
             decode_extension(level.supports(Feature::Provenance), &mut added)?;
         state.restore_quit_causes(&decode_extension(level.supports(Feature::QuitCauses), &mut added)?);
+        let memory_shortages = decode_extension(level.supports(Feature::MemoryShortages), &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));
@@ -202,6 +221,7 @@ impl Directory {
             away,
             preferences,
             files,
+            memory_shortages,
             replay_buffer,
             nicks,
             tokens,

@@ -14,5 +14,6 @@ mod replay;
 mod replay_limits;
 mod restart;
 mod room;
+mod snapshot_memory;
 mod stored_data;
 mod tolerance;

@@ -5,7 +5,7 @@
 
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, OnceLock},
 };
 
@@ -24,7 +24,8 @@ use super::{
 };
 use crate::{
     ids::{PersonId, Position},
-    snapshot::{RestoreError, decode_extension, encode_extension},
+    shared_map::SharedMap,
+    snapshot::{Encoder, RestoreError, decode_extension, encode_extension},
 };
 
 /// Upper bound on the total size of the summaries in a valid snapshot. It rules out overflows.
@@ -33,7 +34,7 @@ const MAX_TOTAL_BYTES: u64 = 1 << 62;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summaries {
     /// The summaries that are not in `packed`.
-    pub(super) conversations: BTreeMap<ConversationKey, Arc<Summary>>,
+    pub(super) conversations: SharedMap<ConversationKey, Arc<Summary>>,
     pub(super) tombstones: Tombstones,
     /// Position of the latest event that deleted messages which may be anywhere in the shard's history.
     pub(crate) deleted_at: Position,
@@ -91,7 +92,7 @@ impl Summaries {
     }
 
     /// Appends the summaries to an encoded snapshot.
-    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, bytes: &mut Encoder<'_>) {
         encode_extension(bytes, self);
         if self.has_lanes {
             encode_extension(bytes, &(&self.packed, &self.removals, &self.shares));
@@ -120,7 +121,7 @@ impl Summaries {
         if !are_packed_valid {
             return Err(INVALID);
         }
-        for (key, summary) in std::mem::take(&mut restored.conversations) {
+        for (key, summary) in std::mem::take(&mut restored.conversations).into_entries() {
             let is_canonical = match key.in_lane(Lane::Main) {
                 ConversationKey::Between(one, other) if one > other => false,
                 conversation => conversation.in_lane(key.lane()) == key,
@@ -362,7 +363,7 @@ impl Summaries {
 
     /// Returns the lane's size before and after the change.
     fn update_unpacked(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) -> (u64, u64) {
-        let summary = Arc::make_mut(self.conversations.entry(key).or_default());
+        let summary = Arc::make_mut(self.conversations.get_or_default(&key));
         let measure = |summary: &Summary| (summary.runs.front().map(|run| run.newest_ms), summary.bytes());
         let (expiry_before, bytes_before) = measure(summary);
         change(summary);

@@ -3,7 +3,7 @@
 //! Each writer has a leaky bucket for the shard, and one for each conversation that it writes to. A bucket
 //! holds one share and drains in an hour. A message that overflows any of its buckets belongs to a *burst*.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::net::IpAddr;
 
 use chat_entry::{conversation::Lane, history_share::HistoryShare, ids::fnv1a};
 use chat_protocol::name::network_of;
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     command::Message,
     ids::{AccountNumber, ChannelId, PersonId},
+    shared_map::SharedMap,
 };
 
 /// Time in which a full bucket drains, in microseconds.
@@ -35,7 +36,7 @@ pub(crate) struct WriterShares {
     pub(super) share: HistoryShare,
     /// The time at which each bucket will be empty, in Unix microseconds. This is the representation of the
     /// generic cell rate algorithm (GCRA).
-    empty_at_us: BTreeMap<(Writer, Scope), u64>,
+    empty_at_us: SharedMap<(Writer, Scope), u64>,
     next_cleanup_us: u64,
 }
 
@@ -100,7 +101,7 @@ impl WriterShares {
 
     /// Adds `cost_us` to a bucket, and returns whether the bucket overflows.
     fn fill(&mut self, bucket: (Writer, Scope), cost_us: u64, now_us: u64) -> bool {
-        let empty_at_us = self.empty_at_us.entry(bucket).or_default();
+        let empty_at_us = self.empty_at_us.get_or_default(&bucket);
         let level_us = empty_at_us.saturating_sub(now_us).saturating_add(cost_us).min(MAX_LEVEL_US);
         *empty_at_us = now_us.saturating_add(level_us);
         level_us > WINDOW_US

@@ -118,7 +118,10 @@ impl CloseReason {
             }
             Self::Rebalanced => (ServiceRestart, "Another node has more room, please reconnect"),
             Self::NodeFull => (TryAgainLater, "This server is full, try again later (maxConnections)"),
-            Self::LowMemory => (TryAgainLater, "This server is low on memory, try again later"),
+            Self::LowMemory => (
+                TryAgainLater,
+                "This server is low on memory, try again later or ask an administrator to raise its memory limit",
+            ),
             Self::NotAdmitted(text) => (TryAgainLater, text.as_str()),
             Self::LogUnavailable => {
                 (TryAgainLater, "The server cannot accept new sessions now, please try again")

@@ -88,7 +88,7 @@ impl AdmissionState {
     fn effective_limit(&self) -> u32 {
         match self.pressure {
             MemoryPressure::Low => self.max,
-            MemoryPressure::High => self.max.min(self.low_memory_limit),
+            MemoryPressure::High | MemoryPressure::Full => self.max.min(self.low_memory_limit),
             MemoryPressure::Critical => 0,
         }
     }
@@ -144,7 +144,7 @@ impl RejectReason {
     pub(crate) fn message(self) -> Cow<'static, str> {
         match self {
             Self::NodeFull => "This server is full, try again later (maxConnections)".into(),
-            Self::LowMemory => "This server is low on memory, try again later".into(),
+            Self::LowMemory => "This server is low on memory, try again later or ask an administrator to raise its memory limit".into(),
             Self::AddressFull => "Too many connections from your address (maxConnectionsPerAddress)".into(),
             Self::Draining => "This server is being stopped, please reconnect".into(),
             Self::Busy { seconds } => {
@@ -380,6 +380,8 @@ mod tests {
         assert!(admission.is_overloaded(), "the room needs more nodes");
         permits.pop();
         assert_eq!(admit(&admission, local).expect("a free place").slot, Slot::Regular);
+        admission.set_memory_pressure(MemoryPressure::Full);
+        assert_eq!(admit(&admission, local).expect("users can still sign in").slot, Slot::Regular);
         admission.set_memory_pressure(MemoryPressure::Critical);
         assert_eq!(admit(&admission, local).expect_err("none"), RejectReason::LowMemory);
         admission.set_memory_pressure(MemoryPressure::Low);

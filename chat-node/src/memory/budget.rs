@@ -49,6 +49,10 @@ pub(crate) struct MemoryBudget {
 static STARTUP_LIMIT_BYTES: LazyLock<u64> =
     LazyLock::new(|| Cgroup::for_current_process().map_or(u64::MAX, |cgroup| cgroup.limit));
 
+pub(crate) fn has_memory_limit() -> bool {
+    *STARTUP_LIMIT_BYTES < u64::MAX
+}
+
 pub(super) fn capped_limit_bytes() -> u64 {
     MAX_USEFUL_MEMORY_BYTES.min(*STARTUP_LIMIT_BYTES)
 }

@@ -1,7 +1,7 @@
 //! The thread that monitors the memory usage of the node's cgroup.
 //!
-//! The buffers are bounded, but the memory used by users, their connections and other processes in the
-//! container is not.
+//! The buffers are bounded, but the memory used by the room's state, the connections and other processes in the
+//! container is not. The thresholds apply to the *demand*: the usage plus the reserve from `reserve.rs`.
 
 use std::{
     io,
@@ -13,14 +13,22 @@ use std::{
 use chat_session::MemoryPressure;
 use contract::history_size::MIB;
 
-use super::cgroup::Cgroup;
+use super::{
+    cgroup::Cgroup,
+    reserve::{MemoryReserve, Reserved},
+};
 use crate::{admin::shared_state::SharedState, worker::pool::WorkerCommand};
 
-/// Memory usage, in percent of the limit, at which memory pressure becomes high.
+/// Demand, in percent of the limit, at which memory pressure becomes high.
 const HIGH_PRESSURE_PERCENT: u64 = 85;
-/// Memory usage, in percent of the limit, at which memory pressure becomes critical.
+/// Demand, in percent of the limit, at which the node is full.
+///
+/// The rest is for the requests that the nodes have already accepted, for sign-ins, and for the fixed-size buffers of
+/// a backup, a compaction or a new member.
+const FULL_PERCENT: u64 = 90;
+/// Demand, in percent of the limit, at which memory pressure becomes critical.
 const CRITICAL_PRESSURE_PERCENT: u64 = 95;
-/// Percentage points by which memory usage must fall below a threshold before the pressure level drops.
+/// Percentage points by which the demand must fall below a threshold before the pressure level drops.
 const HYSTERESIS_PERCENT: u64 = 2;
 
 /// The highest expected growth rate of memory usage. It determines how often the usage is polled.
@@ -29,76 +37,113 @@ const MIN_POLL_INTERVAL_MS: u64 = 20;
 const MAX_POLL_INTERVAL_MS: u64 = 1_000;
 
 /// Starts the thread that monitors memory usage. Does nothing if the process has no memory limit.
-pub(crate) fn start(node: &Arc<SharedState>) -> io::Result<()> {
+pub(crate) fn start(node: &Arc<SharedState>, reserve: Arc<MemoryReserve>) -> io::Result<()> {
     let (Some(cgroup), node) = (Cgroup::for_current_process(), Arc::downgrade(node)) else { return Ok(()) };
-    thread::Builder::new().name("memory".to_owned()).spawn(move || watch(cgroup, &node)).map(drop)
+    thread::Builder::new().name("memory".to_owned()).spawn(move || watch(cgroup, &node, &reserve)).map(drop)
 }
 
-fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
+/// One measurement of the node's memory.
+#[derive(Clone, Copy)]
+struct Reading {
+    limit_bytes: u64,
+    used_bytes: u64,
+    reserved: Reserved,
+}
+
+impl Reading {
+    /// Returns `None` if the usage cannot be read, as when the process has run out of file descriptors.
+    fn take(cgroup: &Cgroup, reserve: &MemoryReserve) -> Option<Self> {
+        // A snapshot may start or finish while the usage is read.
+        let (before, used_bytes, after) = (reserve.reserved(), cgroup.used_bytes()?, reserve.reserved());
+        let reserved =
+            Reserved { bytes: after.bytes, in_use_bytes: before.in_use_bytes.max(after.in_use_bytes) };
+        Some(Self { limit_bytes: cgroup.limit, used_bytes, reserved })
+    }
+
+    fn demand_bytes(self) -> u64 {
+        self.used_bytes + self.reserved.bytes
+    }
+
+    /// Returns the pressure level that follows the level `before`.
+    ///
+    /// While a snapshot is being written, the usage includes an unknown part of the reserve. The level then changes
+    /// only if it would change for every size of that part.
+    fn pressure(self, before: MemoryPressure) -> MemoryPressure {
+        let percent = |bytes: u64| bytes * 100 / self.limit_bytes.max(1);
+        let highest = percent(self.demand_bytes());
+        let lowest =
+            percent(self.used_bytes + self.reserved.bytes.saturating_sub(self.reserved.in_use_bytes));
+        let levels = [
+            (MemoryPressure::Critical, CRITICAL_PRESSURE_PERCENT),
+            (MemoryPressure::Full, FULL_PERCENT),
+            (MemoryPressure::High, HIGH_PRESSURE_PERCENT),
+        ];
+        let is_reached = |(level, from): &(MemoryPressure, u64)| {
+            if before >= *level { highest >= from - HYSTERESIS_PERCENT } else { lowest >= *from }
+        };
+        levels.into_iter().find(is_reached).map_or(MemoryPressure::Low, |(level, _)| level)
+    }
+}
+
+fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>, reserve: &MemoryReserve) {
     let mut pressure = MemoryPressure::Low;
     while let Some(node) = node.upgrade() {
         cgroup.reload_limit();
-        let limit = cgroup.limit;
-        // Reading fails temporarily if the process has run out of file descriptors.
-        let measure = || {
-            let used = cgroup.used_bytes();
-            (used, used.map_or(pressure, |used| pressure_at(used * 100 / limit.max(1), pressure)))
-        };
-        let (mut used, mut next) = measure();
-        if next != MemoryPressure::Low {
+        let mut reading = Reading::take(&cgroup, reserve);
+        if reading.is_some_and(|reading| reading.pressure(pressure) != MemoryPressure::Low) {
             // The allocator releases free memory only after a delay and only when it is called, so an idle
             // node would keep it.
             mimalloc::collect(true);
-            (used, next) = measure();
+            reading = Reading::take(&cgroup, reserve);
         }
-        let used = used.unwrap_or(limit);
-        if next != pressure {
-            pressure = next;
-            log_pressure_change(pressure, used / MIB, limit / MIB);
+        if let Some(reading) = reading.filter(|reading| reading.pressure(pressure) != pressure) {
+            pressure = reading.pressure(pressure);
+            log_pressure_change(pressure, reading);
             node.admission.set_memory_pressure(pressure);
             node.worker_pool.broadcast(|| WorkerCommand::MemoryPressure(pressure));
         }
         drop(node);
-        let bytes_until_high = (limit / 100 * HIGH_PRESSURE_PERCENT).saturating_sub(used);
+        let demand_bytes = reading.map_or(cgroup.limit, Reading::demand_bytes);
+        let bytes_until_high = (cgroup.limit / 100 * HIGH_PRESSURE_PERCENT).saturating_sub(demand_bytes);
         let interval_ms =
             (bytes_until_high / MAX_GROWTH_BYTES_PER_MS).clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS);
         thread::sleep(Duration::from_millis(interval_ms));
     }
 }
 
-fn pressure_at(percent: u64, before: MemoryPressure) -> MemoryPressure {
-    let levels = [
-        (MemoryPressure::Critical, CRITICAL_PRESSURE_PERCENT),
-        (MemoryPressure::High, HIGH_PRESSURE_PERCENT),
-    ];
-    let is_reached = |(level, from): &(MemoryPressure, u64)| {
-        percent >= if before >= *level { from - HYSTERESIS_PERCENT } else { *from }
-    };
-    levels.into_iter().find(is_reached).map_or(MemoryPressure::Low, |(level, _)| level)
-}
-
-fn log_pressure_change(pressure: MemoryPressure, used_mib: u64, limit_mib: u64) {
-    match pressure {
-        MemoryPressure::Low => tracing::info!(used_mib, limit_mib, "the node has enough memory again"),
-        MemoryPressure::High => tracing::warn!(
-            used_mib,
-            limit_mib,
+fn log_pressure_change(pressure: MemoryPressure, reading: Reading) {
+    let [used_mib, reserved_mib, limit_mib] =
+        [reading.used_bytes, reading.reserved.bytes, reading.limit_bytes].map(|bytes| bytes / MIB);
+    let warning = match pressure {
+        MemoryPressure::Low => {
+            return tracing::info!(used_mib, reserved_mib, limit_mib, "the node has enough memory again");
+        }
+        MemoryPressure::High => {
             "the node is low on memory: it accepts no further connections, and disconnects the slowest readers. Raise \
              its memory limit, or add nodes"
-        ),
-        MemoryPressure::Critical => tracing::warn!(
-            used_mib,
-            limit_mib,
-            "the node is out of memory: new messages are delayed and eventually rejected. Raise its memory limit"
-        ),
-    }
+        }
+        MemoryPressure::Full => {
+            "the node's memory is full: the room rejects messages and other new data. Raise the memory limit of all \
+             nodes, or delete data"
+        }
+        MemoryPressure::Critical => {
+            "the node is out of memory: the room rejects all new data, and only server operators can sign in. Raise \
+             the memory limit of all nodes"
+        }
+    };
+    tracing::warn!(used_mib, reserved_mib, limit_mib, "{warning}");
 }
 
 #[cfg(test)]
 mod tests {
-    use MemoryPressure::{Critical, High, Low};
+    use MemoryPressure::{Critical, Full, High, Low};
 
     use super::*;
+
+    /// Returns a reading with a limit of 100 bytes.
+    fn reading(used_bytes: u64, bytes: u64, in_use_bytes: u64) -> Reading {
+        Reading { limit_bytes: 100, used_bytes, reserved: Reserved { bytes, in_use_bytes } }
+    }
 
     #[test]
     fn pressure_levels_have_hysteresis() {
@@ -107,16 +152,37 @@ mod tests {
             (84, Low),
             (85, High),
             (83, High),
-            (94, High),
+            (89, High),
+            (90, Full),
+            (94, Full),
             (95, Critical),
             (93, Critical),
-            (92, High),
+            (92, Full),
+            (88, Full),
+            (87, High),
             (82, Low),
             (99, Critical),
             (10, Low),
         ] {
-            pressure = pressure_at(percent, pressure);
+            pressure = reading(percent, 0, 0).pressure(pressure);
             assert_eq!(pressure, expected, "at {percent} %");
         }
+    }
+
+    #[test]
+    fn a_node_is_full_while_a_snapshot_still_fits() {
+        assert_eq!(reading(59, 25, 0).pressure(Low), Low);
+        assert_eq!(reading(65, 25, 0).pressure(Low), Full);
+    }
+
+    #[test]
+    fn writing_a_snapshot_does_not_change_the_pressure() {
+        for (idle_bytes, pressure) in [(50, Low), (65, Full)] {
+            for encoded_bytes in 0..=24 {
+                assert_eq!(reading(idle_bytes + encoded_bytes, 25, 24).pressure(pressure), pressure);
+            }
+        }
+        // The state has grown in the meantime.
+        assert_eq!(reading(65 + 24, 25, 24).pressure(Low), Full);
     }
 }

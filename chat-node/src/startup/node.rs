@@ -4,7 +4,7 @@
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
 use chat_features::FeatureLevel;
-use chat_history::{RecoverError, RecoveryPoint, RestoredState, SegmentStore, SnapshotWriter};
+use chat_history::{RecoverError, RestoredState, SegmentStore, SnapshotWriter};
 use chat_log::{
     cause::Cause,
     clock::{Clock, SystemClock},
@@ -40,7 +40,7 @@ use crate::{
         acceptor::Acceptor, admission::Admission,
     },
     log_archive::feed::ArchiveFeed,
-    memory::{self, budget::MemoryBudget},
+    memory::{self, budget::MemoryBudget, reserve::MemoryReserve},
     push::{self, stats::PushStats},
     startup::{
         drain, file_descriptors,
@@ -168,6 +168,8 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
         let (listeners, admin_listeners, peer_endpoint, addresses) =
             listeners::bind(&config.listeners, &certificates)?;
         let mut stop_signals = StopSignals::new()?;
+        let snapshot_signal =
+            signal(SignalKind::user_defined1()).map_err(system_error("a signal handler"))?;
         tokio::spawn(watch.run());
         let clock = Arc::new(SystemClock::new());
         let flushes = Arc::new(FlushHistogram::default());
@@ -178,6 +180,7 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
         let strict_transport = strict_transport(config, &addresses);
         let node = Node::start(config, strict_transport, opened, certificates, &clock, flushes, &notices)?;
         drop(notices);
+        tokio::spawn(force_snapshots_on(snapshot_signal, Arc::clone(&node.shared_state.worker_pool)));
         let bound_listeners = BoundListeners { listeners, admin_listeners, addresses };
         let cause = node
             .supervise(config, file_watch, bound_listeners, &mut stop_signals, &mut notice_receiver)
@@ -269,8 +272,12 @@ impl Node {
         admin::damaged_history::apply_confirmations(&segments, config);
         let writer =
             SnapshotWriter::new(Arc::clone(&segments), recovery_point.snapshots(), budget.segment_options);
+        let reserve = Arc::new(MemoryReserve::default());
+        for snapshot in recovery_point.snapshots() {
+            reserve.record_shard(snapshot.meta.shard, snapshot.meta.position, snapshot.state.len());
+        }
         let (snapshot_queue, snapshot_writer) =
-            snapshots::start(Arc::clone(&log), Arc::clone(&segments), writer)
+            snapshots::start(Arc::clone(&log), Arc::clone(&segments), writer, Arc::clone(&reserve))
                 .map_err(system_error("a thread"))?;
         let history_reader = HistoryReader::start(&segments).map_err(system_error("a thread"))?;
         let identity_provider = IdentityProvider::new(config);
@@ -305,11 +312,11 @@ impl Node {
             config: tokio::sync::watch::Sender::new(Arc::new(config.clone())),
         });
 
-        memory::monitor::start(&shared_state).map_err(system_error("a thread"))?;
+        memory::monitor::start(&shared_state, Arc::clone(&reserve)).map_err(system_error("a thread"))?;
 
-        watch_managed_accounts(config, &shared_state, notices).map_err(system_error("a thread"))?;
+        watch_managed_accounts(config, &shared_state, reserve, notices).map_err(system_error("a thread"))?;
         let nonce = random_number();
-        let starts = std::iter::repeat_n(Arc::new(recovery_point), config.workers);
+        let starts = std::iter::repeat_n(recovery_point, config.workers);
         let mut workers = Vec::new();
         for ((index, inbox), start) in (0_u16..).zip(inboxes).zip(starts) {
             let caught_up = notices.clone();
@@ -334,9 +341,8 @@ impl Node {
             };
             let session = session_config(config, index, clock);
             let run = move || {
-                let restored =
-                    Arc::try_unwrap(start).map_or_else(|shared| shared.restore(), RecoveryPoint::into_state);
-                let RestoredState { directory, channels } = restored.map_err(|error| error.to_string())?;
+                let RestoredState { directory, channels } =
+                    start.into_state().map_err(|error| error.to_string())?;
                 let mut core = Worker::new(session, nonce, Box::new(SystemRandom), directory, channels);
                 core.set_strict_transport(strict_transport);
                 WorkerThread::new(setup, inbox, core).run().map_err(|error| error.to_string())
@@ -491,6 +497,14 @@ async fn prepare_shutdown(shared_state: &SharedState) {
     }
 }
 
+/// Makes the room write a snapshot of every shard whenever `signal` arrives.
+async fn force_snapshots_on(mut signal: tokio::signal::unix::Signal, worker_pool: Arc<WorkerPool>) {
+    while signal.recv().await.is_some() {
+        tracing::info!("requesting a snapshot of every shard");
+        worker_pool.broadcast(|| WorkerCommand::ForceSnapshots);
+    }
+}
+
 /// The signals that request a graceful shutdown: SIGTERM and SIGINT.
 pub(crate) struct StopSignals {
     terminate: tokio::signal::unix::Signal,
@@ -520,10 +534,12 @@ impl StopSignals {
 fn watch_managed_accounts(
     config: &NodeConfig,
     shared_state: &SharedState,
+    reserve: Arc<MemoryReserve>,
     notices: &NotificationSender,
 ) -> std::io::Result<()> {
     let (worker_pool, notices) = (Arc::clone(&shared_state.worker_pool), notices.clone());
     account_watcher::watch(config.accounts.directory.clone(), config.network.clone(), move |scan| {
+        reserve.set_managed_accounts(scan.entries().map_or(0, |entries| entries.all().len()));
         worker_pool.broadcast(|| WorkerCommand::AccountsScanned(Arc::clone(&scan)));
         // The receiver exists as long as the process.
         let _ = notices.send(Notification::AccountsScanned);

@@ -48,7 +48,7 @@ use chat_log::{
     subscriber::Subscriber,
 };
 use chat_session::{AcceptQueue, CloseCode, ConnectionId, MemoryPressure, Now, StopReason, Worker};
-use chat_state::ids::ShardId;
+use chat_state::{channels::ChannelShard, ids::ShardId};
 use mio::{Events, Poll, Token};
 
 use crate::{
@@ -352,6 +352,12 @@ impl WorkerThread {
             match command {
                 WorkerCommand::Connect(incoming) => self.newcomers.push(incoming, now.monotonic_ms),
                 WorkerCommand::Drain { per_second } => self.core.drain(per_second, now),
+                WorkerCommand::ForceSnapshots => {
+                    if let Some(job_runner) = &mut self.setup.job_runner {
+                        let channel_shards = self.core.channels().iter().map(ChannelShard::shard);
+                        job_runner.force_snapshots(channel_shards.chain([ShardId::DIRECTORY]));
+                    }
+                }
                 WorkerCommand::Hibernate => self.core.set_hibernating(),
                 WorkerCommand::MoveClients { keep, per_second } => {
                     self.core.move_clients(keep, per_second, now);
@@ -530,12 +536,12 @@ impl WorkerThread {
             let due = || {
                 tails.next_shard_to_snapshot(
                     &self.core,
-                    is_own,
+                    &is_own,
                     || log.is_snapshot_writer(),
                     now.monotonic_ms,
                 )
             };
-            self.snapshots.start_next_snapshot(snapshot_queue, (&self.core, &self.waker), due);
+            self.snapshots.start_next_snapshot(snapshot_queue, (&self.core, &self.waker), &is_own, due);
         }
         Ok(())
     }

@@ -22,6 +22,8 @@ use chat_log::{log::Log, snapshot::SnapshotError};
 use chat_session::Worker;
 use chat_state::{channels::ChannelShard, ids::ShardId};
 
+use crate::memory::{budget::has_memory_limit, reserve::MemoryReserve};
+
 /// Interval between checks for damaged chunks and for shards that need a forced snapshot.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before retrying a forced snapshot if the shard still needs one, for example because the disk is full
@@ -51,6 +53,8 @@ enum SnapshotTrigger {
     /// The worker holds too many messages in memory that are not yet stored in chunks. The snapshot is
     /// skipped if another node has already stored them.
     UnstoredMessages,
+    /// The memory reserve needs the size of the state, because another node writes the snapshots. Nothing is written.
+    Measurement,
 }
 
 struct SnapshotJob {
@@ -108,15 +112,18 @@ impl SnapshotRequests {
     /// Captures the next snapshot, if one is needed, and sends it to `queue`.
     ///
     /// Shards for which the log requested a snapshot come first. If there are none, `due_shard` is called to
-    /// choose a shard.
+    /// choose a shard. If it returns none, a shard for which `is_own` holds may be measured instead.
     pub(crate) fn start_next_snapshot(
         &mut self,
         queue: &SnapshotQueue,
         (worker, waker): (&Worker, &Waker),
+        is_own: impl Fn(ShardId) -> bool,
         due_shard: impl FnOnce() -> Option<ShardId>,
     ) {
         let wanted = self.requested_shards.pop_front().map(|shard| (shard, SnapshotTrigger::Log));
         let next = wanted.or_else(|| Some((due_shard()?, SnapshotTrigger::UnstoredMessages)));
+        let next =
+            next.or_else(|| Some((queue.shard_to_measure(worker, is_own)?, SnapshotTrigger::Measurement)));
         self.was_writing = next.is_some();
         if let Some((shard, cause)) = next {
             self.is_writing.store(true, Ordering::Release);
@@ -131,6 +138,8 @@ impl SnapshotRequests {
 #[derive(Clone)]
 pub(crate) struct SnapshotQueue {
     sender: mpsc::Sender<SnapshotJob>,
+    log: Arc<dyn Log>,
+    reserve: Arc<MemoryReserve>,
     forced_snapshots: Arc<Mutex<BTreeSet<ShardId>>>,
     is_stopping: Arc<AtomicBool>,
 }
@@ -140,6 +149,18 @@ impl SnapshotQueue {
     /// to finish.
     pub(crate) fn queue_final_snapshot(&self, worker: &Worker, shard: ShardId) {
         self.send(worker, shard, SnapshotTrigger::Log, None);
+    }
+
+    /// Returns a shard whose size is outdated in the memory reserve, and that no snapshot of this node will measure.
+    fn shard_to_measure(&self, worker: &Worker, is_own: impl Fn(ShardId) -> bool) -> Option<ShardId> {
+        if !has_memory_limit() || self.log.is_snapshot_writer() {
+            return None;
+        }
+        let channels = worker.channels().iter().map(|shard| (shard.shard(), shard.position()));
+        let mut shards = channels.chain([(ShardId::DIRECTORY, worker.directory().position())]);
+        shards
+            .find(|(shard, position)| is_own(*shard) && self.reserve.is_outdated(*shard, *position))
+            .map(|(shard, _)| shard)
     }
 
     fn send(&self, worker: &Worker, shard: ShardId, cause: SnapshotTrigger, guard: Option<CompletionGuard>) {
@@ -168,14 +189,22 @@ pub(crate) fn start(
     log: Arc<dyn Log>,
     store: Arc<SegmentStore>,
     writer: SnapshotWriter,
+    reserve: Arc<MemoryReserve>,
 ) -> io::Result<(SnapshotQueue, JoinHandle<()>)> {
     let (sender, pending) = mpsc::channel();
-    let queue = SnapshotQueue { sender, forced_snapshots: Arc::default(), is_stopping: Arc::default() };
+    let queue = SnapshotQueue {
+        sender,
+        log: Arc::clone(&log),
+        reserve: Arc::clone(&reserve),
+        forced_snapshots: Arc::default(),
+        is_stopping: Arc::default(),
+    };
     let now = Instant::now();
     let thread = SnapshotThread {
         log,
         store,
         writer,
+        reserve,
         forced_snapshots: Arc::clone(&queue.forced_snapshots),
         is_stopping: Arc::clone(&queue.is_stopping),
         verifier: Verifier::default(),
@@ -191,6 +220,7 @@ struct SnapshotThread {
     log: Arc<dyn Log>,
     store: Arc<SegmentStore>,
     writer: SnapshotWriter,
+    reserve: Arc<MemoryReserve>,
     forced_snapshots: Arc<Mutex<BTreeSet<ShardId>>>,
     is_stopping: Arc<AtomicBool>,
     verifier: Verifier,
@@ -215,9 +245,8 @@ impl SnapshotThread {
                 .min(self.next_verification_at);
             let next = next_compaction_at.map_or(next, |at| at.min(next));
             match queue.recv_timeout(next.saturating_duration_since(Instant::now())) {
-                Ok(SnapshotJob { cause: SnapshotTrigger::UnstoredMessages, .. })
-                    if self.is_stopping.load(Ordering::Relaxed) => {}
-                Ok(job) => self.write_snapshot(&job.pending, job.cause),
+                Ok(job) if job.cause != SnapshotTrigger::Log && self.is_stopping.load(Ordering::Relaxed) => {}
+                Ok(job) => self.run_job(&job),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
@@ -280,6 +309,15 @@ impl SnapshotThread {
         }
     }
 
+    fn run_job(&mut self, job: &SnapshotJob) {
+        let (meta, reserve) = (job.pending.meta, Arc::clone(&self.reserve));
+        if job.cause == SnapshotTrigger::Measurement {
+            reserve.record_shard(meta.shard, meta.position, self.writer.measure(&job.pending));
+        } else {
+            reserve.use_for_snapshot(meta.shard, || self.write_snapshot(&job.pending, job.cause));
+        }
+    }
+
     fn write_snapshot(&mut self, pending: &PendingSnapshot, cause: SnapshotTrigger) {
         let shard = pending.meta.shard;
         let is_optional = cause == SnapshotTrigger::UnstoredMessages && !self.log.is_snapshot_writer();
@@ -296,6 +334,7 @@ impl SnapshotThread {
             Ok(None) => return,
             Err(error) => return warn_snapshot_failed(shard, &error),
         };
+        self.reserve.record_shard(shard, pending.meta.position, new.state.len());
         let result = self.log.save_snapshot(new).blocking_recv().unwrap_or(Err(SnapshotError::Stopped));
         if result.is_ok() && was_awaited {
             self.last_forced_at.remove(&shard);

@@ -1,6 +1,7 @@
 //! Keeps the managed accounts in the log in sync with the account files that this node has read.
 
 use chat_features::Feature;
+use chat_protocol::casemap;
 use chat_state::{
     command::{Command, Credentials, DirectoryCommand},
     directory::Directory,
@@ -9,7 +10,7 @@ use chat_state::{
 
 use crate::{
     background_jobs::requests::{Job, JobRequests},
-    room::managed_entries::ManagedEntries,
+    room::{RoomView, managed_entries::ManagedEntries},
 };
 
 /// Time within which every node is expected to see a changed Secret: twice the kubelet's default delay.
@@ -53,7 +54,8 @@ impl ManagedAccounts {
         Some(self.entries.as_ref()?.get(name).is_some())
     }
 
-    pub(super) fn run(&mut self, directory: &Directory, leads: bool, job_requests: &mut JobRequests<'_>) {
+    pub(super) fn run(&mut self, room: &RoomView, leads: bool, job_requests: &mut JobRequests<'_>) {
+        let directory = room.replicas.directory();
         let Some(entries) = &self.entries else { return };
         let settings = SyncSettings {
             max_nick_length: directory.settings().limits.nick_length,
@@ -65,7 +67,7 @@ impl ManagedAccounts {
         let changes = if entries.all_synced().is_reached(directory) {
             self.accounts_to_unlock(directory, leads, job_requests.now.monotonic_ms)
         } else {
-            advance_sync(entries, directory)
+            advance_sync(entries, room)
         };
         for (account, credentials) in changes {
             let job = Job::ManageAccount(account.clone());
@@ -99,7 +101,15 @@ impl ManagedAccounts {
 
 /// Marks the entries that the log reflects, and returns up to [`MAX_CHANGES_PER_RUN`] accounts that must still be
 /// locked, created or updated. Locks come first, because they revoke access.
-fn advance_sync(entries: &ManagedEntries, directory: &Directory) -> Vec<AccountChange> {
+///
+/// A full room gets no new accounts, except those of server operators.
+fn advance_sync(entries: &ManagedEntries, room: &RoomView) -> Vec<AccountChange> {
+    let (directory, is_full) = (room.replicas.directory(), room.out_of_memory_reason().is_some());
+    let must_wait_for_memory = |name: &str| {
+        let is_operator =
+            || room.config.server_operators.iter().any(|operator| casemap::eq_ignore_case(operator, name));
+        is_full && directory.account(name).is_none() && !is_operator()
+    };
     let mut changes = Vec::new();
     if !entries.removed_accounts_locked().is_reached(directory) {
         changes = required_locks(entries, directory);
@@ -107,7 +117,7 @@ fn advance_sync(entries: &ManagedEntries, directory: &Directory) -> Vec<AccountC
             entries.removed_accounts_locked().set(directory);
         }
     }
-    let mut has_unhashed_passwords = false;
+    let mut has_waiting_entries = false;
     for entry in entries.usable().filter(|entry| !entry.synced.is_reached(directory)) {
         if changes.len() >= MAX_CHANGES_PER_RUN {
             break;
@@ -117,14 +127,15 @@ fn advance_sync(entries: &ManagedEntries, directory: &Directory) -> Vec<AccountC
             continue;
         }
         match entry.credentials() {
-            None => has_unhashed_passwords = true,
+            None => has_waiting_entries = true,
             Some(credentials) if directory.is_managed_with_credentials(&entry.name, &credentials) => {
                 entry.synced.set(directory);
             }
+            Some(_) if must_wait_for_memory(&entry.name) => has_waiting_entries = true,
             Some(credentials) => changes.push((entry.name.to_string(), Some(credentials))),
         }
     }
-    if changes.is_empty() && !has_unhashed_passwords {
+    if changes.is_empty() && !has_waiting_entries {
         entries.all_synced().set(directory);
     }
     changes

@@ -11,12 +11,13 @@
 //! request therefore has no effect, and two concurrent leaders do no harm.
 //!
 //! - The jobs are in `channels.rs`, `users.rs`, `managed_accounts.rs`, `deletions.rs`, `timeouts.rs`,
-//!   `provider_rights.rs` and `message_copies.rs` (only for older feature levels).
+//!   `provider_rights.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
 //! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
 mod channels;
 mod deletions;
 mod managed_accounts;
+mod memory_shortage;
 mod message_copies;
 mod provider_rights;
 mod requests;
@@ -49,6 +50,7 @@ use crate::{
         channels::{drop_ended_incarnations, set_declared_modes, set_history_share},
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
+        memory_shortage::report_memory_shortage,
         provider_rights::sync_provider_rights,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
         users::{
@@ -286,13 +288,14 @@ impl BackgroundJobs {
             directory_position: room.replicas.directory().position(),
             requests: Vec::new(),
         };
-        if room.incarnation.is_none() {
+        let Some(incarnation) = room.incarnation else {
             // The node must support at least the room's current level.
             let level = self.max_level.max(room.replicas.directory().level());
             let register = DirectoryCommand::RegisterNode { member: self.member, nonce: self.nonce, level };
             job_requests.request_once(Job::Register, ShardId::DIRECTORY, Command::Directory(register));
             return job_requests.requests;
-        }
+        };
+        report_memory_shortage(room, incarnation, &mut job_requests);
         if !self.leadership.is_leader {
             return job_requests.requests;
         }
@@ -339,7 +342,7 @@ impl BackgroundJobs {
             self.force_snapshot_if_due(room, &shard, &mut job_requests);
         }
         if room.offers_accounts() && !awaits_grace(directory.level()) {
-            self.managed_accounts.run(directory, self.leadership.is_leader, &mut job_requests);
+            self.managed_accounts.run(room, self.leadership.is_leader, &mut job_requests);
         }
         self.deletions.shed_history(
             room,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chat_state::{
-    command::Command,
+    command::{Command, MemoryShortage},
     deletions::DeletionTarget,
     entry::Request,
     ids::{AccountNumber, ChannelId, Generation, Incarnation, Position, SessionId, ShardId, UserId},
@@ -42,6 +42,7 @@ pub(crate) enum Job {
     Shed(ShardId),
     ReplayBudget(ShardId),
     HistoryShare(ShardId),
+    MemoryShortage(Option<MemoryShortage>),
 }
 
 /// Collects the log requests of background jobs, and drops a request if the same job made one within

@@ -53,6 +53,26 @@ pub(super) fn announce_account_to_shard(cx: &mut CommandContext<'_>, shard: Shar
     }
 }
 
+/// Returns whether the room has memory for another member of `channel`. If not, sends `FAIL READ_ONLY`.
+///
+/// In a full room, an account can still return to the existing channels in its list, to read them.
+pub(super) fn check_memory_for_join(cx: &mut CommandContext<'_>, channel: &str) -> bool {
+    let room = cx.room;
+    if room.out_of_memory_reason().is_none() {
+        return true;
+    }
+    let shard = room.replicas.shard_of(channel);
+    let is_listed = room.account_for_shard(shard, cx.identity.user).is_some_and(|account| {
+        let mut names = room.replicas.shard(shard).channels_of_account(account.number);
+        names.any(|name| casemap::eq_ignore_case(name, channel))
+    });
+    if is_listed && room.replicas.find_channel(channel).is_some() {
+        cx.check_writable_for_reading("JOIN")
+    } else {
+        cx.check_writable("JOIN")
+    }
+}
+
 /// Removes `channel` from the channels that are remembered for the user's account. Used when the user is
 /// not currently a member of the channel.
 pub(super) fn remove_from_account_channels(cx: &mut CommandContext<'_>, user: UserId, channel: &str) {

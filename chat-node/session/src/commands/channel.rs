@@ -14,7 +14,10 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     commands::{
-        account_channels::{announce_account_to_shard, prepare_account_join, remove_from_account_channels},
+        account_channels::{
+            announce_account_to_shard, check_memory_for_join, prepare_account_join,
+            remove_from_account_channels,
+        },
         channel_info::send_channel_info,
         channel_service::registration::{charge_registration, require_kept_channels},
         long_reply::names_reply_capacity,
@@ -39,7 +42,7 @@ pub(crate) fn handle_join(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineO
         }
         return LineOutcome::Done;
     }
-    if !cx.check_writable("JOIN") {
+    if !cx.check_log_writable("JOIN") {
         return LineOutcome::Done;
     }
     let keep = match line.tags.get(KEEP_TAG).as_deref() {
@@ -112,6 +115,10 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
     }
     let mut rejected_count = 0;
     while let Some(JoinTarget { name, key, keep }) = targets.pop_front() {
+        if !check_memory_for_join(cx, &name) {
+            rejected_count += 1;
+            continue;
+        }
         let creates_channel = cx.room.replicas.find_channel(&name).is_none();
         let own_account = cx.room.replicas.directory().account_of(cx.identity.user);
         let founder = own_account.filter(|_| creates_channel && keep).map(Account::id);

@@ -137,7 +137,7 @@ pub(super) fn send_message(
         cx.send_numeric(numeric::ERR_TOOMANYTARGETS, &[targets]);
         return LineOutcome::Done;
     }
-    if !cx.check_writable(verb) {
+    if !cx.check_log_writable(verb) {
         return LineOutcome::Done;
     }
     let flow = send_to_targets(cx, &raw_targets, &MessageContent { kind, text, tags: &tags, id: message_id });
@@ -184,18 +184,16 @@ fn send_to_targets(
         && let Some(Undeliverable { target: account, .. }) = undeliverable.find(is_offline_account)
         && is_stored()
     {
+        if cx.room.out_of_memory_reason().is_some() {
+            // In a full room, every channel shard has a backlog.
+            return delay_or_reject(cx, verb, &[ShardId(1)]);
+        }
         open_mailbox(cx, account);
         return LineOutcome::Wait;
     }
     let shards: PerTarget<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
     if shards.iter().any(|shard| cx.room.has_backlog(*shard)) {
-        let overload = shards.iter().find_map(|shard| cx.room.shard_overload_reason(*shard));
-        let Some(reason) = overload.filter(|_| !pending) else {
-            cx.retry_next_tick();
-            return LineOutcome::Wait;
-        };
-        cx.fail(verb, "READ_ONLY", &[], reason);
-        return LineOutcome::Done;
+        return delay_or_reject(cx, verb, &shards);
     }
     let user = cx.room.replicas.directory().user(cx.identity.user);
     if pending && user.is_some_and(|user| shards.iter().any(|shard| !user.shards.contains(shard))) {
@@ -212,6 +210,18 @@ fn send_to_targets(
             Err(Undeliverable { numeric, target }) => cx.send_numeric(numeric, &[target]),
         }
     }
+    LineOutcome::Done
+}
+
+/// Handles a message to `shards` of which at least one has a backlog.
+fn delay_or_reject(cx: &mut CommandContext<'_>, verb: &str, shards: &[ShardId]) -> LineOutcome {
+    let overload = shards.iter().find_map(|shard| cx.room.shard_overload_reason(*shard));
+    // The rejection must not overtake the replies to earlier messages.
+    let Some(reason) = overload.filter(|_| cx.connection().commands.pending.is_empty()) else {
+        cx.retry_next_tick();
+        return LineOutcome::Wait;
+    };
+    cx.fail(verb, "READ_ONLY", &[], reason);
     LineOutcome::Done
 }
 

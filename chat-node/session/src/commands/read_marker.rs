@@ -44,9 +44,14 @@ pub(crate) fn handle_markread(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     if is_ignored {
         return send_read_marker(cx, cx.identity.user, target);
     }
-    if cx.check_writable("MARKREAD")
-        && (current.is_some() || cx.check_storage_quota("MARKREAD", target, StoredItem::ReadMarker(target)))
-    {
+    let may_store = match current {
+        Some(_) => cx.check_writable_for_reading("MARKREAD"),
+        None => {
+            cx.check_writable("MARKREAD")
+                && cx.check_storage_quota("MARKREAD", target, StoredItem::ReadMarker(target))
+        }
+    };
+    if may_store {
         let at_ms =
             at_ms.min(max_read_marker_ms(&cx.room.replicas, cx.identity.user, target, cx.room.now.unix_ms));
         let stored_name = marker_account(&cx.room.replicas, target).unwrap_or(target);

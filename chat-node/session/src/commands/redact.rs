@@ -34,7 +34,7 @@ pub(crate) fn handle_redact(
 ) -> LineOutcome {
     let params @ [target, msgid] = [0, 1].map(|at| line.params.get_or_empty(at));
     let read = cx.connection_mut().commands.redact_lookup.take();
-    if !cx.check_writable("REDACT") {
+    if !cx.check_log_writable("REDACT") {
         return LineOutcome::Done;
     }
     let (replicas, is_read) = (&cx.room.replicas, read.is_some());

@@ -3,7 +3,7 @@
 use chat_features::Feature;
 use chat_protocol::{Capability, numeric};
 use chat_state::{
-    command::{Command, DirectoryCommand, DisconnectAction, HostKey, OpenSession, QuitCause},
+    command::{Command, DirectoryCommand, DisconnectAction, HostKey, MemoryShortage, OpenSession, QuitCause},
     directory::BACKGROUND_AWAY_MESSAGE,
     ids::ShardId,
     outcome::Refusal,
@@ -261,15 +261,26 @@ pub(super) fn take_registration(clients: &mut Clients, id: ConnectionId) -> Regi
     }
 }
 
-/// Returns why a client cannot open or resume a session now. Lack of memory does not stop a server
+/// Returns why a client cannot open a session now.
+///
+/// A full room admits users who have an account, until the shortage is critical. Lack of memory never stops a server
 /// operator.
-pub(super) fn session_rejection_reason(room: &RoomView, is_operator: bool) -> Option<&str> {
-    let out_of_memory = room.out_of_memory_reason().filter(|_| !is_operator);
-    room.read_only.as_deref().or(out_of_memory)
+fn session_rejection_reason<'a>(
+    room: &'a RoomView,
+    clients: &mut Clients,
+    id: ConnectionId,
+    is_operator: bool,
+) -> Option<&'a str> {
+    let signed_in = clients.connections.get_mut(id).registration().signed_in.as_ref();
+    // The first sign-in with an identity provider creates the account.
+    let has_account =
+        signed_in.is_some_and(|signed_in| room.replicas.directory().account(&signed_in.account).is_some());
+    let severity = if has_account { MemoryShortage::Critical } else { MemoryShortage::Full };
+    room.read_only.as_deref().or(room.shortage_reason(severity).filter(|_| !is_operator))
 }
 
 fn reject_if_read_only(room: &RoomView, clients: &mut Clients, id: ConnectionId, is_operator: bool) -> bool {
-    if let Some(reason) = session_rejection_reason(room, is_operator) {
+    if let Some(reason) = session_rejection_reason(room, clients, id, is_operator) {
         clients.for_connection(room, id).fail("*", "READ_ONLY", &[], reason);
         clients.close(room, id, CloseReason::LogUnavailable);
         return true;

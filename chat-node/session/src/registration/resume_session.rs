@@ -4,6 +4,7 @@ use chat_state::{
     command::{AttachSession, Command, DirectoryCommand},
     ids::ShardId,
 };
+use contract::status::OUT_OF_MEMORY_REASON;
 
 use crate::{
     clients::Clients,
@@ -11,10 +12,10 @@ use crate::{
     connection::{Phase, registration::Resume},
     registration::{
         Registrations,
-        open_session::{session_rejection_reason, take_registration},
+        open_session::take_registration,
         operator_reserve::{has_signed_in_to_operator_account, reject_for_lack_of_capacity},
     },
-    room::RoomView,
+    room::{RoomView, backpressure::MemoryPressure},
     token::{self, Token},
     types::ConnectionId,
 };
@@ -33,7 +34,9 @@ impl Registrations {
         if clients.connections.get(id).is_in_operator_reserve && !is_operator {
             return reject_for_lack_of_capacity(room, clients, id);
         }
-        if let Some(reason) = session_rejection_reason(room, is_operator) {
+        // A resume adds nothing to the state, so the memory of the other nodes does not matter.
+        let lacks_memory = room.memory_pressure() == MemoryPressure::Critical && !is_operator;
+        if let Some(reason) = room.read_only.as_deref().or(lacks_memory.then_some(OUT_OF_MEMORY_REASON)) {
             defer_resume(room, clients, id, reason);
             return;
         }

@@ -1,11 +1,13 @@
 //! Backpressure that bounds a worker's memory use.
 //!
-//! Senders are delayed when too many messages are waiting for a snapshot, or when the node is out of memory.
-//! If that lasts too long, their messages are rejected.
+//! Senders are delayed when too many messages are waiting for a snapshot, or when the room is full. If that
+//! lasts too long, their messages are rejected.
+//!
+//! The room is full while any of its nodes is short of memory, because every node stores what one node accepts.
 
 use std::collections::BTreeMap;
 
-use chat_state::{channels::ChannelShard, ids::ShardId};
+use chat_state::{channels::ChannelShard, command::MemoryShortage, ids::ShardId};
 use contract::status::OUT_OF_MEMORY_REASON;
 
 use crate::room::RoomView;
@@ -16,6 +18,9 @@ const MAX_BACKLOG_WAIT_MS: u64 = 5_000;
 
 const CANNOT_STORE: &str = "this node cannot store history fast enough, or not at all: an administrator should check its disk or store";
 
+const OTHER_NODE_OUT_OF_MEMORY: &str =
+    "another node of this room is out of memory: an administrator should raise the memory limit of all nodes";
+
 /// How close the node is to its memory limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemoryPressure {
@@ -23,8 +28,21 @@ pub enum MemoryPressure {
     Low,
     /// Little memory is left. The node accepts no new connections and disconnects slow readers.
     High,
-    /// Memory is nearly exhausted. New messages are delayed, and eventually rejected.
+    /// No memory is left for more data. New messages are delayed and eventually rejected, and other new data is
+    /// rejected immediately.
+    Full,
+    /// No memory is left for more sessions either. Only server operators can connect.
     Critical,
+}
+
+impl MemoryPressure {
+    pub(crate) fn shortage(self) -> Option<MemoryShortage> {
+        match self {
+            Self::Low | Self::High => None,
+            Self::Full => Some(MemoryShortage::Full),
+            Self::Critical => Some(MemoryShortage::Critical),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -48,8 +66,11 @@ impl RoomView {
         self.backlog.pressure
     }
 
+    /// Returns why this node rejects messages, unless the cause is on another node, which reports it itself.
     pub(crate) fn overload_reason(&self) -> Option<&'static str> {
-        self.backlog.waiting_since_ms.keys().find_map(|shard| self.shard_overload_reason(*shard))
+        let reason =
+            self.backlog.waiting_since_ms.keys().find_map(|shard| self.shard_overload_reason(*shard));
+        reason.filter(|reason| *reason != OTHER_NODE_OUT_OF_MEMORY)
     }
 
     /// Returns the error message for senders if `shard` is rejecting messages. A shard starts to reject
@@ -60,12 +81,25 @@ impl RoomView {
             .then(|| self.out_of_memory_reason().unwrap_or(CANNOT_STORE))
     }
 
+    /// Returns why the room accepts no more data, or `None` if it is not full.
     pub(crate) fn out_of_memory_reason(&self) -> Option<&'static str> {
-        (self.backlog.pressure == MemoryPressure::Critical).then_some(OUT_OF_MEMORY_REASON)
+        self.shortage_reason(MemoryShortage::Full)
     }
 
-    /// Returns whether new messages to `shard` must be delayed. This is the case if the node is out of
-    /// memory, or if too many of the shard's messages are waiting to be saved by a snapshot.
+    /// Returns the error message for clients if any node has a shortage of at least `severity`.
+    pub(crate) fn shortage_reason(&self, severity: MemoryShortage) -> Option<&'static str> {
+        if self.backlog.pressure.shortage() >= Some(severity) {
+            return Some(OUT_OF_MEMORY_REASON);
+        }
+        // The log's entry for this node may be outdated.
+        let mut shortages = self.replicas.directory().memory_shortages().iter();
+        shortages
+            .any(|(node, shortage)| Some(*node) != self.incarnation && *shortage >= severity)
+            .then_some(OTHER_NODE_OUT_OF_MEMORY)
+    }
+
+    /// Returns whether new messages to `shard` must be delayed. This is the case if the room is full, or if too
+    /// many of the shard's messages are waiting to be saved by a snapshot.
     pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
         let is_full = |limit| self.replicas.shard(shard).tail_bytes_since_upgrade() >= limit;
         self.out_of_memory_reason().is_some() || self.backlog.limit_bytes.is_some_and(is_full)

@@ -54,6 +54,10 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
         registration.signed_in = Some(signed_in);
         return reply_signed_in(cx, &account, &via);
     }
+    // The first sign-in with an identity provider creates the account.
+    if let Some(reason) = cx.room.out_of_memory_reason().filter(|_| account.is_none()) {
+        return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), reason);
+    }
     if is_charged_as_former_guest(cx, &signed_in.account)
         && let Err(text) = cx.charge_storage_quota(StoredItem::FormerGuest)
     {

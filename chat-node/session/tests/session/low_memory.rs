@@ -1,8 +1,13 @@
-//! Tests that server operators can moderate, and that users can free memory, while a node rejects messages.
+//! Tests what a room that is short of memory rejects, and that users can still read, delete and moderate.
+
+use std::collections::BTreeSet;
 
 use chat_features::FeatureLevel;
-use chat_session::{ConnectionId, Framing, MemoryPressure};
-use chat_state::settings::Settings;
+use chat_session::{ConnectionId, Framing, ManagedEntries, ManagedEntry, MemoryPressure};
+use chat_state::{
+    command::{DirectoryCommand, MemoryShortage},
+    settings::Settings,
+};
 use contract::config::ConnectionLimits;
 
 use crate::harness::room::Room;
@@ -50,6 +55,24 @@ impl Fixture {
     fn expect(&mut self, id: ConnectionId, line: &str, expected: &str) {
         let reply = self.room.run(id, &[line]);
         assert!(reply.contains(expected), "{line}: {reply}");
+    }
+
+    /// Checks that every kind of new data is rejected with `reason`, and that all but messages are rejected at once.
+    fn expect_growth_is_rejected(&mut self, guest: ConnectionId, reason: &str) {
+        let refusal = format!("READ_ONLY :{reason}");
+        self.expect(guest, "JOIN #spam", &refusal);
+        self.expect(guest, "REGISTER * * correct-horse", &refusal);
+        self.expect(self.spammer, "MARKREAD #spam timestamp=2026-01-01T12:00:00.000Z", &refusal);
+        self.expect(self.spammer, "SILENCE +guest", &refusal);
+        let newcomer = self.room.connect("192.0.2.3", Framing::Tcp, false);
+        let reply = self.room.run(newcomer, &["NICK newcomer", "USER u 0 * :U"]);
+        assert!(reply.contains(reason), "{reply}");
+
+        assert_eq!(self.room.run(guest, &["PRIVMSG root :this needs a mailbox"]), "");
+        self.room.advance_time(6_000);
+        assert!(self.room.run(guest, &[]).contains(&refusal));
+        assert_eq!(self.room.worker.directory().nick_owner("root"), None, "no mailbox was opened");
+        self.expect(guest, "PRIVMSG spammer :hello", &refusal);
     }
 
     fn sign_in_and_moderate(&mut self) {
@@ -110,4 +133,81 @@ fn a_failed_unkline_is_reported_under_its_own_name() {
     fixture.room.refuse("the disk is full");
     let reply = fixture.room.run(root, &[]);
     assert!(reply.contains("FAIL UNKLINE READ_ONLY"), "{reply}");
+}
+
+#[test]
+fn a_full_node_rejects_new_data_and_tells_the_other_nodes() {
+    let mut fixture = Fixture::new();
+    let guest = fixture.room.register("guest", "192.0.2.2");
+    // The changes follow each other within the retry delay of background jobs.
+    for (pressure, reported) in [
+        (MemoryPressure::Full, Some(MemoryShortage::Full)),
+        (MemoryPressure::High, None),
+        (MemoryPressure::Full, Some(MemoryShortage::Full)),
+    ] {
+        fixture.room.worker.set_memory_pressure(pressure);
+        fixture.room.run_until_idle();
+        assert_eq!(fixture.room.worker.directory().memory_shortages().values().next().copied(), reported);
+    }
+    fixture.expect_growth_is_rejected(guest, "this node is out of memory: an administrator should raise");
+    assert!(fixture.room.worker.overload_reason().is_some());
+}
+
+#[test]
+fn a_node_rejects_new_data_while_another_node_is_full() {
+    let mut fixture = Fixture::new();
+    let guest = fixture.room.register("guest", "192.0.2.2");
+    fixture.room.commit_from_other_node(DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Full)));
+    fixture.expect_growth_is_rejected(
+        guest,
+        "another node of this room is out of memory: an administrator should raise",
+    );
+    assert_eq!(fixture.room.worker.overload_reason(), None, "only the full node reports it in its status");
+
+    fixture.room.commit_from_other_node(DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Critical)));
+    assert!(fixture.sign_in("spammer").1.contains("another node of this room is out of memory"));
+    fixture.room.commit_from_other_node(DirectoryCommand::SetMemoryShortage(None));
+    fixture.expect(guest, "JOIN #spam", " 366 ");
+}
+
+#[test]
+fn an_account_signs_in_reads_and_deletes_in_a_full_room() {
+    let mut fixture = Fixture::new();
+    fixture.room.run(fixture.spammer, &["MARKREAD #spam timestamp=2026-01-01T11:00:00.000Z", "QUIT"]);
+    fixture.room.worker.set_memory_pressure(MemoryPressure::Full);
+    fixture.room.advance_time(6_000);
+
+    let (spammer, welcome) = fixture.sign_in("spammer");
+    assert!(welcome.contains(" 001 "), "{welcome}");
+    fixture.expect(spammer, "JOIN #new", "READ_ONLY");
+    fixture.expect(spammer, "JOIN #spam", " 366 ");
+    fixture.expect(spammer, "CHATHISTORY LATEST #spam * 10", ":buy now");
+    fixture.expect(spammer, "MARKREAD #spam timestamp=2026-01-01T11:30:00.000Z", "T11:30:00.000Z");
+    let redact = format!("REDACT #spam {}", fixture.msgid);
+    fixture.expect(spammer, &redact, " REDACT #spam ");
+}
+
+#[test]
+fn a_list_of_joins_stops_when_the_room_becomes_full() {
+    let Fixture { mut room, spammer, .. } = Fixture::new();
+    room.pause_logs(false, true);
+    room.run(spammer, &["JOIN #first,#second"]);
+    room.worker.set_memory_pressure(MemoryPressure::Full);
+    room.pause_logs(false, false);
+    let reply = room.run(spammer, &[]);
+    assert!(reply.contains("#first") && reply.contains("READ_ONLY") && !reply.contains("#second"), "{reply}");
+}
+
+#[test]
+fn managed_accounts_are_created_only_once_the_room_has_memory() {
+    let mut room = Fixture::new().room;
+    room.worker.set_memory_pressure(MemoryPressure::Full);
+    let entry = ManagedEntry::new("ann", BTreeSet::new());
+    entry.set_password(Some(chat_session::derive_password_keys("correct-horse", [7; 16], 1)));
+    room.set_managed_accounts(&ManagedEntries::from_sorted(vec![entry]));
+    room.advance_time(3_000);
+    assert!(room.worker.directory().account("ann").is_none());
+    room.worker.set_memory_pressure(MemoryPressure::Low);
+    room.advance_time(3_000);
+    assert!(room.worker.directory().account("ann").is_some());
 }

@@ -374,6 +374,33 @@ impl Room {
         self.run_until_idle();
     }
 
+    /// Commits a command of a second node, which registers first and stays alive.
+    pub(crate) fn commit_from_other_node(&mut self, command: DirectoryCommand) {
+        let (member, nonce) = (MemberId(1_000), 1);
+        self.commit_to_directory(
+            Incarnation(0),
+            DirectoryCommand::RegisterNode { member, nonce, level: self.level },
+        );
+        let other = self.worker.directory().incarnation_of(member, nonce).expect("the node has registered");
+        let alive = Some(Arc::new(self.worker.incarnation().into_iter().chain([other]).collect()));
+        self.background_jobs.set_leadership(Leadership { is_leader: true, alive });
+        self.commit_to_directory(other, command);
+        self.run_until_idle();
+    }
+
+    fn commit_to_directory(&mut self, node: Incarnation, command: DirectoryCommand) {
+        let directory_position = self.worker.directory().position();
+        let log = self.logs.get_mut(&ShardId::DIRECTORY).expect("every room has a directory shard");
+        log.waiting.push_back(Request {
+            origin: None,
+            directory_position,
+            command: Command::Directory(command),
+        });
+        let entry = Arc::new(log.next_entry(node, self.now.unix_ms));
+        self.worker.on_committed(ShardId::DIRECTORY, &entry, self.now);
+        self.entries.push((ShardId::DIRECTORY, entry));
+    }
+
     /// Passes the node a scan of the account files.
     pub(crate) fn set_managed_accounts(&mut self, entries: &ManagedEntries) {
         self.worker.set_managed_accounts(Some(entries.clone()));

@@ -1,0 +1,118 @@
+//! The memory that a node keeps free for work whose size depends on the room.
+//!
+//! | Work | Additional memory |
+//! |---|---|
+//! | Writing snapshots | One encoded shard, because one thread writes them in turn |
+//! | Loading snapshots at startup | One encoded shard, because each is freed once it is decoded |
+//! | Reading changed account files | A second copy of all managed accounts |
+//!
+//! Backups and transfers between Raft members stream the state, and need no reserve.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use chat_state::ids::{Position, ShardId};
+
+/// Memory that a scan of the account files needs for each account: the file's contents and the new entry.
+const SCAN_BYTES_PER_ACCOUNT: u64 = 450;
+/// A shard may have grown by one part in this many since its size was recorded.
+const GROWTH_DIVISOR: u64 = 8;
+/// Number of events after which the recorded size of a shard is outdated. They add a few MiB at most.
+const MAX_UNMEASURED_EVENTS: u64 = 32_768;
+
+/// Tracks the sizes from which the reserve is derived.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryReserve(Mutex<Sizes>);
+
+#[derive(Debug, Default)]
+struct Sizes {
+    shards: BTreeMap<ShardId, EncodedSize>,
+    /// The shard whose snapshot is being written.
+    writing: Option<ShardId>,
+    managed_accounts: u64,
+}
+
+/// The size that a shard's encoded state had at `position`.
+#[derive(Clone, Copy, Debug, Default)]
+struct EncodedSize {
+    position: Position,
+    bytes: u64,
+}
+
+/// The size of the reserve at one moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Reserved {
+    pub(super) bytes: u64,
+    /// The part of `bytes` that a snapshot may be using already.
+    pub(super) in_use_bytes: u64,
+}
+
+impl MemoryReserve {
+    pub(crate) fn record_shard(&self, shard: ShardId, position: Position, encoded_bytes: usize) {
+        self.lock().shards.insert(shard, EncodedSize { position, bytes: encoded_bytes as u64 });
+    }
+
+    /// Returns whether the shard, which has reached `position`, must be measured again.
+    pub(crate) fn is_outdated(&self, shard: ShardId, position: Position) -> bool {
+        let recorded = self.lock().shards.get(&shard).copied().unwrap_or_default();
+        recorded.position.0.abs_diff(position.0) >= MAX_UNMEASURED_EVENTS
+    }
+
+    pub(crate) fn set_managed_accounts(&self, count: usize) {
+        self.lock().managed_accounts = count as u64;
+    }
+
+    /// Runs `write`, which uses the reserve for a snapshot of `shard`.
+    pub(crate) fn use_for_snapshot(&self, shard: ShardId, write: impl FnOnce()) {
+        self.lock().writing = Some(shard);
+        write();
+        self.lock().writing = None;
+    }
+
+    pub(super) fn reserved(&self) -> Reserved {
+        let sizes = self.lock();
+        let largest_bytes = sizes.shards.values().map(|size| size.bytes).max().unwrap_or(0);
+        let snapshot_bytes = largest_bytes + largest_bytes / GROWTH_DIVISOR;
+        let writing = sizes.writing.and_then(|shard| sizes.shards.get(&shard));
+        Reserved {
+            // A scan is brief and rare, so it shares the reserve with the snapshots.
+            bytes: snapshot_bytes.max(sizes.managed_accounts * SCAN_BYTES_PER_ACCOUNT),
+            in_use_bytes: writing.map_or(0, |size| size.bytes),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Sizes> {
+        // Every change is a single step, so the sizes are consistent even after a panic.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_follows_the_largest_shard() {
+        let reserve = MemoryReserve::default();
+        reserve.record_shard(ShardId(0), Position(1), 8_000);
+        reserve.record_shard(ShardId(1), Position(1), 800);
+        reserve.use_for_snapshot(ShardId(1), || {
+            assert_eq!(reserve.reserved(), Reserved { bytes: 9_000, in_use_bytes: 800 });
+        });
+        reserve.record_shard(ShardId(0), Position(2), 80);
+        assert_eq!(reserve.reserved(), Reserved { bytes: 900, in_use_bytes: 0 });
+        reserve.set_managed_accounts(10);
+        assert_eq!(reserve.reserved().bytes, 4_500);
+    }
+
+    #[test]
+    fn a_shard_is_measured_again_after_many_events() {
+        let (reserve, shard) = (MemoryReserve::default(), ShardId(1));
+        assert!(reserve.is_outdated(shard, Position(100_000)));
+        reserve.record_shard(shard, Position(100_000), 1);
+        assert!(!reserve.is_outdated(shard, Position(110_000)));
+        assert!(reserve.is_outdated(shard, Position(140_000)));
+    }
+}

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 
 use crate::{rate_limits::token_bucket::TokenBucket, types::ConnectionId};
 
-/// Number of deferred writes per millisecond. At the measured 7 µs per write, they take 14 % of a worker's time.
-const WRITES_PER_MS: u64 = 20;
+/// Number of deferred writes per millisecond. At the measured 13 µs per write, they take 13 % of a worker's time.
+const WRITES_PER_MS: u64 = 10;
 
 /// Capacity of the token bucket: the writes that accumulate between two ticks of the worker, 100 ms apart.
 const MAX_BURST_WRITES: u64 = 100 * WRITES_PER_MS;

@@ -19,7 +19,8 @@ use chat_state::{
 
 use crate::{lines::rank_symbols, room::replicas::Replicas};
 
-/// Maximum number of members in a page, which bounds the cost of rebuilding the page after a change.
+/// Maximum number of members in a page, which bounds the cost of rebuilding the page after a change. A larger page is
+/// split after half this number, so that further joins do not split it again at once.
 const MAX_PAGE_MEMBERS: usize = 128;
 
 /// The form of a member's entry in a NAMES reply, which depends on the client's capabilities.
@@ -62,16 +63,20 @@ impl NamesCache {
         let mut channels = self.channels.borrow_mut();
         let formats = channels.entry(channel.id).or_default();
         let pages = formats.entry(format).or_insert_with(|| Pages::from([(UserId(0), None)]));
-        let mut start = Bound::Unbounded;
-        while let Some((&first, text)) = pages.range((start, Bound::Unbounded)).next() {
-            if let Some(text) = text {
+        let mut start = UserId(0);
+        loop {
+            let mut stale_page = None;
+            for (first, text) in pages.range(start..) {
+                let Some(text) = text else {
+                    stale_page = Some(*first);
+                    break;
+                };
                 visit(text)?;
-                start = Bound::Excluded(first);
-            } else {
-                rebuild_page(pages, first, directory, channel, format);
             }
+            let Some(first) = stale_page else { return ControlFlow::Continue(()) };
+            rebuild_page(pages, first, directory, channel, format);
+            start = first;
         }
-        ControlFlow::Continue(())
     }
 
     /// Discards the pages that `event` has made stale. `replicas` must already reflect the event.
@@ -128,18 +133,22 @@ fn rebuild_page(
     format: NamesFormat,
 ) {
     let end = pages.range((Bound::Excluded(first), Bound::Unbounded)).next().map(|(next, _)| *next);
-    let mut members =
-        channel.members.iter_from(first).take_while(|(id, _)| end.is_none_or(|end| *id < end)).peekable();
-    if members.peek().is_none() && first != UserId(0) {
+    let covered = channel.members.iter_from(first).take_while(|(id, _)| end.is_none_or(|end| *id < end));
+    let mut members: Vec<_> = covered.take(MAX_PAGE_MEMBERS + 1).collect();
+    if members.is_empty() && first != UserId(0) {
         pages.remove(&first);
         return;
     }
+    if members.len() > MAX_PAGE_MEMBERS {
+        let (first_of_new_page, _) = members[MAX_PAGE_MEMBERS / 2];
+        pages.insert(first_of_new_page, None);
+        members.truncate(MAX_PAGE_MEMBERS / 2);
+    }
     let mut text = String::new();
-    for (id, member) in members.by_ref().take(MAX_PAGE_MEMBERS) {
+    for (id, member) in members {
         if let Some(user) = directory.user(id) {
             format.append(&mut text, user, member);
         }
     }
     pages.insert(first, Some(text.into()));
-    pages.extend(members.next().map(|(next, _)| (next, None)));
 }

@@ -133,7 +133,7 @@ pub struct ChannelShard {
     ///
     /// Used and included in snapshots once the feature level supports `Feature::SeparatePresenceGaps`. Before that,
     /// `State::last_evicted_in_channel` also covers these events.
-    last_evicted_presence: BTreeMap<ChannelId, Position>,
+    last_evicted_presence: SharedMap<ChannelId, Position>,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -207,7 +207,7 @@ impl ChannelShard {
             account_channels: AccountChannels::default(),
             kept_channels: BTreeSet::new(),
             hooks: Hooks::new(),
-            last_evicted_presence: BTreeMap::new(),
+            last_evicted_presence: SharedMap::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             history: History::Legacy(LegacyHistory::default()),
             tail: Tail::default(),

@@ -52,7 +52,7 @@ pub struct Snapshot {
     account_channels: AccountChannels,
     kept_channels: BTreeSet<ChannelId>,
     hooks: Hooks,
-    last_evicted_presence: BTreeMap<ChannelId, Position>,
+    last_evicted_presence: SharedMap<ChannelId, Position>,
     replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,

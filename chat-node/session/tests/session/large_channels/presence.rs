@@ -20,7 +20,7 @@ fn steady_presence_reaches_standard_clients_in_order_and_in_few_writes() {
 
     // Thirty nick changes in one second cause 90,000 lines.
     let mut write_count = 0;
-    for step in 0..40 {
+    for step in 0..45 {
         if step < 30 {
             room.worker.receive(host, format!("NICK host{step}").as_bytes(), room.now);
         }
@@ -31,7 +31,7 @@ fn steady_presence_reaches_standard_clients_in_order_and_in_few_writes() {
             received[index] += &room.run(id, &[]);
         }
     }
-    assert!(write_count < 30_000, "{write_count} writes");
+    assert!(write_count < 20_000, "{write_count} writes");
     for output in received {
         let nicks = output.lines().map(|line| line.rsplit([' ', ':']).next().expect("a nick"));
         assert!(nicks.eq((0..30).map(|n| format!("host{n}"))), "{output}");

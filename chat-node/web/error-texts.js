@@ -104,7 +104,7 @@ const STANDARD_REPLIES = {
   'MUTE LIST_FULL': 'Your list of muted conversations is full. Remove one in the settings first.',
 };
 /** The page repeats none of these by itself. */
-const SETTINGS = new Set(['ACCEPT', 'INVITE', 'MODE', 'MUTE', 'SILENCE']);
+const SETTINGS = new Set(['ACCEPT', 'AWAY', 'INVITE', 'JOIN', 'MARKREAD', 'MODE', 'MUTE', 'NICK', 'SILENCE']);
 
 /** Stands for the answer to a request that was not sent, or whose connection was lost. */
 export const NOT_ANSWERED = {

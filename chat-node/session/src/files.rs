@@ -78,7 +78,7 @@ fn check_file_command(room: &RoomView, command: &FileCommand) -> FileCommandResu
     }
     if let FileCommand::Reserve(reservation) = command {
         room.replicas.directory().files().check_quotas(reservation).map_err(FileCommandError::Refused)?;
-        room.out_of_memory_reason().map_or(Ok(()), unavailable)?;
+        room.room_full_reason().map_or(Ok(()), unavailable)?;
     }
     room.read_only.as_deref().map_or(Ok(()), unavailable)
 }

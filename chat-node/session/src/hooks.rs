@@ -126,7 +126,7 @@ impl Hooks {
         if let Some(until_ms) = self.limited_until_ms.get(&message.hook) {
             return Err(HookResult::RateLimited { retry_after_ms: until_ms - room.now.monotonic_ms });
         }
-        let overload = room.out_of_memory_reason().or_else(|| room.shard_overload_reason(shard));
+        let overload = room.room_full_reason().or_else(|| room.shard_overload_reason(shard));
         room.read_only.as_deref().or(overload).map_or(Ok(message), unavailable)
     }
 

@@ -11,8 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::accounts::managed_accounts::{
-    AccountsScan, DirectoryChecksum, UnhashedPassword, visit_account_files,
+use crate::{
+    accounts::managed_accounts::{AccountsScan, DirectoryChecksum, UnhashedPassword, visit_account_files},
+    memory::reserve::MemoryReserve,
 };
 
 /// Minimum interval between polls of the accounts directory.
@@ -32,6 +33,7 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 pub(crate) fn watch(
     directory: Option<PathBuf>,
     network: String,
+    reserve: Arc<MemoryReserve>,
     mut publish: impl FnMut(Arc<AccountsScan>) + Send + 'static,
 ) -> io::Result<()> {
     let Some(directory) = directory else {
@@ -41,9 +43,14 @@ pub(crate) fn watch(
     let mut watcher = Watcher::new(directory, network);
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {
         loop {
-            if watcher.poll() {
-                publish(Arc::clone(&watcher.scan));
-            }
+            reserve.use_for_account_scan(|| {
+                if watcher.poll() {
+                    reserve.set_managed_accounts(
+                        watcher.scan.entries().map_or(0, |entries| entries.all().len()),
+                    );
+                    publish(Arc::clone(&watcher.scan));
+                }
+            });
             let next_poll = Instant::now() + watcher.poll_interval;
             while Instant::now() < next_poll && watcher.hash_next_password() {}
             thread::sleep(next_poll.saturating_duration_since(Instant::now()));

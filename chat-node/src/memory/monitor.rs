@@ -66,7 +66,7 @@ impl Reading {
 
     /// Returns the pressure level that follows the level `before`.
     ///
-    /// While a snapshot is being written, the usage includes an unknown part of the reserve. The level then changes
+    /// During a snapshot or a scan, the usage includes an unknown part of the reserve. The level then changes
     /// only if it would change for every size of that part.
     fn pressure(self, before: MemoryPressure) -> MemoryPressure {
         let percent = |bytes: u64| bytes * 100 / self.limit_bytes.max(1);
@@ -123,11 +123,11 @@ fn log_pressure_change(pressure: MemoryPressure, reading: Reading) {
              its memory limit, or add nodes"
         }
         MemoryPressure::Full => {
-            "the node's memory is full: the room rejects messages and other new data. Raise the memory limit of all \
+            "the node is out of memory, so the room is full: it rejects messages and other new data. Raise the memory limit of all \
              nodes, or delete data"
         }
         MemoryPressure::Critical => {
-            "the node is out of memory: the room rejects all new data, and only server operators can sign in. Raise \
+            "the node's memory is critically low: the room rejects all new data, and only server operators can sign in. Raise \
              the memory limit of all nodes"
         }
     };

@@ -11,16 +11,20 @@
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
 };
 
 use chat_state::ids::{Position, ShardId};
 
 /// Memory that a scan of the account files needs for each account: the file's contents and the new entry.
 const SCAN_BYTES_PER_ACCOUNT: u64 = 450;
-/// A shard may have grown by one part in this many since its size was recorded.
+/// The reserve adds an eighth of the largest shard, for its growth since the last measurement.
 const GROWTH_DIVISOR: u64 = 8;
-/// Number of events after which the recorded size of a shard is outdated. They add a few MiB at most.
+/// Number of events after which the recorded size of a shard is outdated.
 const MAX_UNMEASURED_EVENTS: u64 = 32_768;
+/// Time after which the recorded size of a shard is outdated if the shard has changed at all. A single event can delete
+/// much data.
+const MAX_MEASUREMENT_AGE: Duration = Duration::from_secs(300);
 
 /// Tracks the sizes from which the reserve is derived.
 #[derive(Debug, Default)]
@@ -32,6 +36,7 @@ struct Sizes {
     /// The shard whose snapshot is being written.
     writing: Option<ShardId>,
     managed_accounts: u64,
+    is_scanning_accounts: bool,
 }
 
 /// The size that a shard's encoded state had at `position`.
@@ -39,25 +44,31 @@ struct Sizes {
 struct EncodedSize {
     position: Position,
     bytes: u64,
+    measured_at: Option<Instant>,
 }
 
 /// The size of the reserve at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reserved {
     pub(super) bytes: u64,
-    /// The part of `bytes` that a snapshot may be using already.
+    /// The part of `bytes` that a snapshot or a scan may be using already.
     pub(super) in_use_bytes: u64,
 }
 
 impl MemoryReserve {
     pub(crate) fn record_shard(&self, shard: ShardId, position: Position, encoded_bytes: usize) {
-        self.lock().shards.insert(shard, EncodedSize { position, bytes: encoded_bytes as u64 });
+        self.lock().shards.insert(
+            shard,
+            EncodedSize { position, bytes: encoded_bytes as u64, measured_at: Some(Instant::now()) },
+        );
     }
 
     /// Returns whether the shard, which has reached `position`, must be measured again.
     pub(crate) fn is_outdated(&self, shard: ShardId, position: Position) -> bool {
         let recorded = self.lock().shards.get(&shard).copied().unwrap_or_default();
-        recorded.position.0.abs_diff(position.0) >= MAX_UNMEASURED_EVENTS
+        let event_count = recorded.position.0.abs_diff(position.0);
+        let is_old = recorded.measured_at.is_some_and(|at| at.elapsed() >= MAX_MEASUREMENT_AGE);
+        event_count >= MAX_UNMEASURED_EVENTS || (event_count > 0 && is_old)
     }
 
     pub(crate) fn set_managed_accounts(&self, count: usize) {
@@ -71,15 +82,24 @@ impl MemoryReserve {
         self.lock().writing = None;
     }
 
+    /// Runs `scan`, which may use the reserve to read the account files.
+    pub(crate) fn use_for_account_scan(&self, scan: impl FnOnce()) {
+        self.lock().is_scanning_accounts = true;
+        scan();
+        self.lock().is_scanning_accounts = false;
+    }
+
     pub(super) fn reserved(&self) -> Reserved {
         let sizes = self.lock();
         let largest_bytes = sizes.shards.values().map(|size| size.bytes).max().unwrap_or(0);
         let snapshot_bytes = largest_bytes + largest_bytes / GROWTH_DIVISOR;
         let writing = sizes.writing.and_then(|shard| sizes.shards.get(&shard));
+        let scan_bytes = sizes.managed_accounts * SCAN_BYTES_PER_ACCOUNT;
+        let scanning_bytes = if sizes.is_scanning_accounts { scan_bytes } else { 0 };
         Reserved {
             // A scan is brief and rare, so it shares the reserve with the snapshots.
-            bytes: snapshot_bytes.max(sizes.managed_accounts * SCAN_BYTES_PER_ACCOUNT),
-            in_use_bytes: writing.map_or(0, |size| size.bytes),
+            bytes: snapshot_bytes.max(scan_bytes),
+            in_use_bytes: writing.map_or(0, |size| size.bytes) + scanning_bytes,
         }
     }
 
@@ -104,7 +124,8 @@ mod tests {
         reserve.record_shard(ShardId(0), Position(2), 80);
         assert_eq!(reserve.reserved(), Reserved { bytes: 900, in_use_bytes: 0 });
         reserve.set_managed_accounts(10);
-        assert_eq!(reserve.reserved().bytes, 4_500);
+        assert_eq!(reserve.reserved(), Reserved { bytes: 4_500, in_use_bytes: 0 });
+        reserve.use_for_account_scan(|| assert_eq!(reserve.reserved().in_use_bytes, 4_500));
     }
 
     #[test]

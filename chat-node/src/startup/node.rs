@@ -538,8 +538,7 @@ fn watch_managed_accounts(
     notices: &NotificationSender,
 ) -> std::io::Result<()> {
     let (worker_pool, notices) = (Arc::clone(&shared_state.worker_pool), notices.clone());
-    account_watcher::watch(config.accounts.directory.clone(), config.network.clone(), move |scan| {
-        reserve.set_managed_accounts(scan.entries().map_or(0, |entries| entries.all().len()));
+    account_watcher::watch(config.accounts.directory.clone(), config.network.clone(), reserve, move |scan| {
         worker_pool.broadcast(|| WorkerCommand::AccountsScanned(Arc::clone(&scan)));
         // The receiver exists as long as the process.
         let _ = notices.send(Notification::AccountsScanned);

@@ -1,4 +1,4 @@
-//! The lack of memory that a node reports to the other nodes.
+//! The memory shortage that a node reports to the other nodes.
 
 use serde::{Deserialize, Serialize};
 

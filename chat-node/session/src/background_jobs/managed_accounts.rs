@@ -104,7 +104,7 @@ impl ManagedAccounts {
 ///
 /// A full room gets no new accounts, except those of server operators.
 fn advance_sync(entries: &ManagedEntries, room: &RoomView) -> Vec<AccountChange> {
-    let (directory, is_full) = (room.replicas.directory(), room.out_of_memory_reason().is_some());
+    let (directory, is_full) = (room.replicas.directory(), room.room_full_reason().is_some());
     let must_wait_for_memory = |name: &str| {
         let is_operator =
             || room.config.server_operators.iter().any(|operator| casemap::eq_ignore_case(operator, name));

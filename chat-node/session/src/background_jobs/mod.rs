@@ -71,6 +71,10 @@ pub use self::deletions::DeletionRules;
 /// feature level 5), an idle shard therefore gets a no-op entry at this interval.
 const DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
+/// Interval between `ForceSnapshot` commands while the room is full. Only snapshots and new entries free the memory of
+/// buffered messages and events, and a full room has almost no entries.
+const FULL_ROOM_SNAPSHOT_INTERVAL_MS: u64 = 60_000;
+
 /// Maximum number of quitting users that [`BackgroundJobs::run`] removes at a time. It is called in every iteration of
 /// the event loop, so examining all of them would take quadratic time when a crowd leaves.
 const MAX_CLOSING_USERS_PER_RUN: usize = 512;
@@ -412,7 +416,12 @@ impl BackgroundJobs {
             *last_index = shard.index;
             *seen_ms = now_ms;
         }
-        let is_idle = now_ms.saturating_sub(*seen_ms) >= self.forced_snapshot_interval_ms;
+        let interval_ms = if room.room_full_reason().is_some() {
+            self.forced_snapshot_interval_ms.min(FULL_ROOM_SNAPSHOT_INTERVAL_MS)
+        } else {
+            self.forced_snapshot_interval_ms
+        };
+        let is_idle = now_ms.saturating_sub(*seen_ms) >= interval_ms;
         if !shard.level.supports(Feature::TextPurging) {
             if self.leadership.is_leader && is_idle {
                 // A no-op that only advances the shard's clock.
@@ -427,8 +436,7 @@ impl BackgroundJobs {
         }
         let is_requested = self.requested_snapshots.remove(&shard.id);
         let is_due = self.leadership.is_leader
-            && (is_idle
-                || room.replicas.ms_since_forced_snapshot(shard.id) >= self.forced_snapshot_interval_ms);
+            && (is_idle || room.replicas.ms_since_forced_snapshot(shard.id) >= interval_ms);
         if is_requested || is_due {
             job_requests.request_once(
                 Job::Sweep(shard.id),

@@ -10,16 +10,21 @@ impl<Who> CommandContext<'_, Who> {
     ///
     /// A full room still accepts writes from server operators, so that they can clean up.
     pub(crate) fn check_writable(&mut self, verb: &str) -> bool {
-        self.check_writable_below(MemoryShortage::Full, verb)
+        self.check_shortage_below(MemoryShortage::Full, verb)
     }
 
     /// Like [`Self::check_writable`], but also succeeds in a full room, until the shortage is critical. For the
     /// commands with which users read what the room already has.
-    pub(crate) fn check_writable_for_reading(&mut self, verb: &str) -> bool {
-        self.check_writable_below(MemoryShortage::Critical, verb)
+    pub(crate) fn check_writable_unless_critical(&mut self, verb: &str) -> bool {
+        self.check_shortage_below(MemoryShortage::Critical, verb)
     }
 
-    fn check_writable_below(&mut self, severity: MemoryShortage, verb: &str) -> bool {
+    /// Checks a command that adds a setting if `is_adding` is set, and otherwise removes one, which a full room allows.
+    pub(crate) fn check_setting_writable(&mut self, verb: &str, is_adding: bool) -> bool {
+        if is_adding { self.check_writable(verb) } else { self.check_log_writable(verb) }
+    }
+
+    fn check_shortage_below(&mut self, severity: MemoryShortage, verb: &str) -> bool {
         if !self.check_log_writable(verb) {
             return false;
         }

@@ -58,7 +58,7 @@ pub(super) fn announce_account_to_shard(cx: &mut CommandContext<'_>, shard: Shar
 /// In a full room, an account can still return to the existing channels in its list, to read them.
 pub(super) fn check_memory_for_join(cx: &mut CommandContext<'_>, channel: &str) -> bool {
     let room = cx.room;
-    if room.out_of_memory_reason().is_none() {
+    if room.room_full_reason().is_none() {
         return true;
     }
     let shard = room.replicas.shard_of(channel);
@@ -67,7 +67,7 @@ pub(super) fn check_memory_for_join(cx: &mut CommandContext<'_>, channel: &str) 
         names.any(|name| casemap::eq_ignore_case(name, channel))
     });
     if is_listed && room.replicas.find_channel(channel).is_some() {
-        cx.check_writable_for_reading("JOIN")
+        cx.check_writable_unless_critical("JOIN")
     } else {
         cx.check_writable("JOIN")
     }

@@ -184,7 +184,7 @@ fn send_to_targets(
         && let Some(Undeliverable { target: account, .. }) = undeliverable.find(is_offline_account)
         && is_stored()
     {
-        if cx.room.out_of_memory_reason().is_some() {
+        if cx.room.room_full_reason().is_some() {
             // In a full room, every channel shard has a backlog.
             return delay_or_reject(cx, verb, &[ShardId(1)]);
         }

@@ -100,7 +100,7 @@ pub(crate) fn handle_nickserv(cx: &mut CommandContext<'_>, sign_ins: &mut SignIn
             let is_on = value.eq_ignore_ascii_case("ON");
             if !is_on && !value.eq_ignore_ascii_case("OFF") {
                 cx.send_nickserv_notice("Write SET ALWAYS-ON ON, or OFF.");
-            } else if cx.check_writable(Service::NickServ.name()) {
+            } else if cx.check_setting_writable(Service::NickServ.name(), is_on) {
                 cx.propose_account_command(
                     DirectoryCommand::SetAlwaysOn { is_on },
                     PendingKind::AccountSetting,

@@ -164,7 +164,7 @@ pub(super) fn set_preference(
 ) {
     let adds_entry = is_set && preference != Preference::AccountsOnly;
     if cx.room.replicas.directory().has_preference(cx.identity.user, &preference) != is_set
-        && cx.check_writable(verb)
+        && cx.check_setting_writable(verb, is_set)
         && (!adds_entry || cx.check_storage_quota(verb, subject, StoredItem::Preference(subject)))
     {
         let command = Command::Directory(DirectoryCommand::SetPreference { preference, is_set });

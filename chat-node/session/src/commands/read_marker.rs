@@ -45,7 +45,7 @@ pub(crate) fn handle_markread(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         return send_read_marker(cx, cx.identity.user, target);
     }
     let may_store = match current {
-        Some(_) => cx.check_writable_for_reading("MARKREAD"),
+        Some(_) => cx.check_writable_unless_critical("MARKREAD"),
         None => {
             cx.check_writable("MARKREAD")
                 && cx.check_storage_quota("MARKREAD", target, StoredItem::ReadMarker(target))

@@ -166,7 +166,7 @@ pub(crate) fn handle_away(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         set_away_quietly(cx, Some(BACKGROUND_AWAY_MESSAGE));
         return cx.send_numeric(numeric::RPL_NOWAWAY, &[]);
     }
-    if !cx.check_writable("AWAY") {
+    if !cx.check_setting_writable("AWAY", line.params.non_empty(0).is_some()) {
         return;
     }
     let limit = usize::from(cx.room.replicas.directory().settings().limits.away_length);

@@ -66,7 +66,7 @@ impl RoomView {
         self.backlog.pressure
     }
 
-    /// Returns why this node rejects messages, unless the cause is on another node, which reports it itself.
+    /// Returns why this node rejects messages. Returns `None` if the cause is another node's memory shortage.
     pub(crate) fn overload_reason(&self) -> Option<&'static str> {
         let reason =
             self.backlog.waiting_since_ms.keys().find_map(|shard| self.shard_overload_reason(*shard));
@@ -78,11 +78,11 @@ impl RoomView {
     pub(crate) fn shard_overload_reason(&self, shard: ShardId) -> Option<&'static str> {
         let since_ms = self.backlog.waiting_since_ms.get(&shard)?;
         (self.now.monotonic_ms >= since_ms + MAX_BACKLOG_WAIT_MS)
-            .then(|| self.out_of_memory_reason().unwrap_or(CANNOT_STORE))
+            .then(|| self.room_full_reason().unwrap_or(CANNOT_STORE))
     }
 
     /// Returns why the room accepts no more data, or `None` if it is not full.
-    pub(crate) fn out_of_memory_reason(&self) -> Option<&'static str> {
+    pub(crate) fn room_full_reason(&self) -> Option<&'static str> {
         self.shortage_reason(MemoryShortage::Full)
     }
 
@@ -102,7 +102,7 @@ impl RoomView {
     /// many of the shard's messages are waiting to be saved by a snapshot.
     pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
         let is_full = |limit| self.replicas.shard(shard).tail_bytes_since_upgrade() >= limit;
-        self.out_of_memory_reason().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
+        self.room_full_reason().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
     }
 
     /// Updates the timers that track how long each shard has had a backlog.

@@ -55,7 +55,7 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
         return reply_signed_in(cx, &account, &via);
     }
     // The first sign-in with an identity provider creates the account.
-    if let Some(reason) = cx.room.out_of_memory_reason().filter(|_| account.is_none()) {
+    if let Some(reason) = cx.room.room_full_reason().filter(|_| account.is_none()) {
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), reason);
     }
     if is_charged_as_former_guest(cx, &signed_in.account)

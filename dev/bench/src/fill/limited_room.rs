@@ -161,7 +161,7 @@ impl LimitedRoom {
         })
     }
 
-    /// Kills all nodes as soon as the log requests snapshots, and restarts them. They replay that request.
+    /// Kills all nodes as soon as the log requests snapshots, restarts them, and requests snapshots again.
     pub(super) fn crash_during_snapshots(&mut self) -> Result<()> {
         let before = self.request_snapshots()?;
         self.wait_until("the log requests snapshots", |room| {
@@ -169,11 +169,7 @@ impl LimitedRoom {
         })?;
         (0..self.room.node_count()).for_each(|n| self.room.kill(n));
         self.start_all()?;
-        self.wait_until("every node has new snapshots", |room| {
-            all_nodes(room, |shards| {
-                shards.iter().zip(&before).all(|(new, old)| new.snapshot_index > old.index)
-            })
-        })
+        self.force_snapshots()
     }
 
     /// Makes a node append a request for a snapshot to every shard. Returns the shards' previous status.

@@ -847,12 +847,13 @@ spec:
                             CTCP requests), H (only operators, voiced users and hooks may notify with @here and @channel; requires
                             feature level 6), M (only signed-in or voiced users may speak; requires feature level 5), R (only
                             signed-in users may join), i (invite-only), m (only operators and voiced users may speak), n (only
-                            members may speak), s (hidden from channel lists) and t (only operators may set the topic).
+                            members may speak), s (hidden from channel lists), t (only operators may set the topic) and u (an auditorium,
+                            in which clients see only operators and voiced users join and leave; requires feature level 7).
                           maxLength: 10
                           type: string
                           x-kubernetes-validations:
-                          - message: "must contain only modes that take no parameter: C, H, M, R, i, m, n, s and t"
-                            rule: self.matches('^[CHMRimnst]*$')
+                          - message: "must contain only modes that take no parameter: C, H, M, R, i, m, n, s, t and u"
+                            rule: self.matches('^[CHMRimnstu]*$')
                         name:
                           default: ""
                           description: Channel name including the `#`, such as "#lounge". YAML requires the quotes.

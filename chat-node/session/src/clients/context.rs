@@ -98,6 +98,10 @@ impl<Who> CommandContext<'_, Who> {
     /// Returns whether the client may propose a JOIN that causes these member lists now. If not, the connection is
     /// scheduled again when enough other joins have completed.
     pub(crate) fn admit_join(&mut self, lists: Vec<ExpectedList>) -> bool {
+        // While no join waits, completed joins are otherwise released only on the next tick.
+        if !self.clients.pending_joins.has_waiting() && self.clients.pending_joins.is_at_limit(&lists) {
+            self.clients.release_completed_joins();
+        }
         self.clients.pending_joins.admit(self.id, lists)
     }
 

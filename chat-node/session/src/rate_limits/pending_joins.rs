@@ -71,6 +71,12 @@ impl PendingJoins {
         true
     }
 
+    /// Returns whether one of the channels in `lists` has reached the limit.
+    pub(crate) fn is_at_limit(&self, lists: &[ExpectedList]) -> bool {
+        let mut channels = lists.iter().filter_map(|list| self.channels.get(&list.folded_name));
+        channels.any(|joins| joins.in_flight_bytes >= MAX_PENDING_BYTES)
+    }
+
     pub(crate) fn has_waiting(&self) -> bool {
         self.has_waiting
     }

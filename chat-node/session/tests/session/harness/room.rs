@@ -376,7 +376,7 @@ impl Room {
 
     /// Commits a command of a second node, which registers first and stays alive.
     pub(crate) fn commit_from_other_node(&mut self, command: DirectoryCommand) {
-        let (member, nonce) = (MemberId(1_000), 1);
+        let (member, nonce) = (MemberId(1_000), u64::MAX);
         self.commit_to_directory(
             Incarnation(0),
             DirectoryCommand::RegisterNode { member, nonce, level: self.level },

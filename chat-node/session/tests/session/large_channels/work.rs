@@ -44,6 +44,8 @@ fn measure(room: &mut Room, crowd: &[ConnectionId], capabilities: &str) -> Vec<(
     let outsider = Resumable::join_and_disconnect(room, "outsider", capabilities, "#side");
     join_crowd(room, "late", crowd.len(), ON_DEMAND, "#town");
     send_from_all(room, &crowd[..crowd.len() / 2], "QUIT");
+    // The first member list after the storm fills the cache again.
+    join_crowd(room, "next", 1, capabilities, "#town");
     counts.push(("resume", count(room, |room| drop(resumable.resume(room)))));
     counts.push(("resume in another channel", count(room, |room| drop(outsider.resume(room)))));
     counts

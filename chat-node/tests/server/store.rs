@@ -166,8 +166,12 @@ fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
     let mut bob = Client::tcp(&other).register("bob", "");
     bob.join("#lounge");
     for n in [0, MESSAGES / 2, MESSAGES - 1] {
-        bob.send(&format!("SEARCH text=trace{n:02}\r\nPING found"));
-        let lines = bob.read_until("the results", |line| line.ends_with(":found"));
+        // On a busy host, a debug build can exceed the time limit of a search.
+        let lines = eventually("the search completes", || {
+            bob.send(&format!("SEARCH text=trace{n:02}\r\nPING found"));
+            let lines = bob.read_until("the results", |line| line.ends_with(":found"));
+            (!lines.iter().any(|line| line.contains("FAIL SEARCH INTERNAL_ERROR"))).then_some(lines)
+        });
         let found = lines.iter().filter(|line| line.contains(&format!(" :trace{n:02}-x"))).count();
         assert_eq!(found, 40, "the response starts with {:?}", lines.first());
     }

@@ -1,7 +1,7 @@
 //! Maps the host names in transcripts to IP addresses. A real client cannot connect from `alice.example`, so
 //! it uses an address with the same number of characters.
 
-use std::net::Ipv4Addr;
+use std::{cmp::Reverse, net::Ipv4Addr};
 
 #[derive(Default)]
 pub(super) struct HostAddresses(Vec<(String, Ipv4Addr)>);
@@ -19,6 +19,8 @@ impl HostAddresses {
         let address = (0..9).map(|number| address_with_length(host.len(), number)).find(is_free);
         let address = address.expect("at most nine hosts have the same length");
         self.0.push((host.to_owned(), address));
+        // Replace longer addresses first, because one address can be the start of another.
+        self.0.sort_by_key(|(host, _)| Reverse(host.len()));
         address
     }
 

@@ -127,8 +127,8 @@ fn log_pressure_change(pressure: MemoryPressure, reading: Reading) {
              nodes, or delete data"
         }
         MemoryPressure::Critical => {
-            "the node's memory is critically low: the room rejects all new data, and only server operators can sign in. Raise \
-             the memory limit of all nodes"
+            "the node is out of memory and close to its limit: the room rejects all new data, and only server operators can \
+             sign in. Raise the memory limit of all nodes"
         }
     };
     tracing::warn!(used_mib, reserved_mib, limit_mib, "{warning}");

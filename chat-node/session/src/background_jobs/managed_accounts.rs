@@ -1,7 +1,6 @@
 //! Keeps the managed accounts in the log in sync with the account files that this node has read.
 
 use chat_features::Feature;
-use chat_protocol::casemap;
 use chat_state::{
     command::{Command, Credentials, DirectoryCommand},
     directory::Directory,
@@ -105,11 +104,8 @@ impl ManagedAccounts {
 /// A full room gets no new accounts, except those of server operators.
 fn advance_sync(entries: &ManagedEntries, room: &RoomView) -> Vec<AccountChange> {
     let (directory, is_full) = (room.replicas.directory(), room.room_full_reason().is_some());
-    let must_wait_for_memory = |name: &str| {
-        let is_operator =
-            || room.config.server_operators.iter().any(|operator| casemap::eq_ignore_case(operator, name));
-        is_full && directory.account(name).is_none() && !is_operator()
-    };
+    let must_wait_for_memory =
+        |name: &str| is_full && directory.account(name).is_none() && !room.is_listed_as_server_operator(name);
     let mut changes = Vec::new();
     if !entries.removed_accounts_locked().is_reached(directory) {
         changes = required_locks(entries, directory);

@@ -1,10 +1,7 @@
 //! Charges the cost of a command to the limits of the client's address.
 
 use chat_protocol::name::split_status_target;
-use chat_state::{
-    channels::{Channel, Member},
-    ids::UserId,
-};
+use chat_state::{channels::Channel, ids::UserId};
 
 use crate::{
     clients::context::CommandContext,
@@ -83,7 +80,7 @@ fn estimate_recipients(
 ///
 /// The share of clients that request the members of a large channel on demand is assumed to be the same on all workers.
 fn estimate_presence_recipients(connections: &Connections, channel: &Channel, user: UserId) -> usize {
-    if channel.is_auditorium() && !channel.member(user).is_some_and(Member::has_rank) {
+    if channel.hides_presence_of(user) {
         return 0;
     }
     let local = connections.subscriber_counts(channel.id);

@@ -55,7 +55,7 @@ fn authenticate_operator(
     let has_proof = |found| password.is_none() || cx.room.may_sign_in_without_token(found);
     if !found.is_some_and(|found| cx.room.may_be_server_operator(found) && has_proof(found)) {
         let is_unproven = is_own(account)
-            && cx.room.config.server_operators.iter().any(|name| casemap::eq_ignore_case(name, account))
+            && cx.room.is_listed_as_server_operator(account)
             && found.is_some_and(|found| cx.room.has_untrusted_name(found));
         let text = if is_unproven {
             "The name of this account comes from an email address, which gives no rights: an administrator must \

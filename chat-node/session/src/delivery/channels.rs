@@ -135,18 +135,19 @@ impl Delivery {
                     (current_prefix(room, event, prefix), with_current_nicks(&room.replicas, changes));
                 let body = Body::Mode { prefix: &prefix, name, changes: &changes };
                 let auditorium = room.replicas.channel_by_id(*channel).filter(|found| found.is_auditorium());
-                let Some(auditorium) = auditorium else {
-                    return clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
-                };
-                if enables_auditorium(&changes) {
-                    clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
-                    if !auditorium.is_large() {
-                        announce_on_demand(room, clients, auditorium, None);
-                    }
-                } else {
+                let is_new = enables_auditorium(&changes);
+                if let Some(auditorium) = auditorium.filter(|_| !is_new) {
                     announce_newly_ranked(room, clients, auditorium, &changes);
-                    clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
-                    announce_newly_unranked(room, clients, auditorium, &changes);
+                }
+                clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
+                match auditorium {
+                    Some(auditorium) if !is_new => {
+                        announce_newly_unranked(room, clients, auditorium, &changes)
+                    }
+                    Some(auditorium) if !auditorium.is_large() => {
+                        announce_on_demand(room, clients, auditorium, None)
+                    }
+                    _ => {}
                 }
             }
             EventKind::Invited { .. } => deliver_invitation(room, clients, shard, event, reply_target),
@@ -266,7 +267,7 @@ fn has_rank(
     rank: MemberRank,
 ) -> bool {
     let Some(identity) = clients.connections.get(id).attached_identity() else { return false };
-    let channel = room.replicas.shard(channel.shard).channel(channel);
+    let channel = room.replicas.channel_by_id(channel);
     let member = channel.and_then(|channel| channel.member(identity.user));
     member.is_some_and(|member| member.is_at_least(Some(rank)))
 }

@@ -23,7 +23,7 @@ pub(crate) fn announce_erasure(
 ) {
     let EventKind::MessagesErased { channels, readers } = kind else { return };
     let mut notes = BTreeSet::new();
-    for channel in channels.iter().filter_map(|id| room.replicas.shard(id.shard).channel(*id)) {
+    for channel in channels.iter().filter_map(|id| room.replicas.channel_by_id(*id)) {
         let told = match only {
             Some((id, user)) => channel.member(user).map(|_| id).into_iter().collect(),
             None => clients.connections.of_channel(channel.id).to_vec(),

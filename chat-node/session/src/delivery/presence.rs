@@ -4,10 +4,7 @@
 //! block everyone. In large channels and auditoriums, updates therefore skip the clients that request members on demand.
 //! In large channels, they are also written with a low priority, and dropped when they exceed a rate limit.
 
-use chat_state::{
-    channels::{Channel, Member},
-    ids::{ChannelId, UserId},
-};
+use chat_state::ids::{ChannelId, UserId};
 
 use crate::{
     clients::Clients, connection::table::Recipients, delivery::Delivery,
@@ -30,10 +27,9 @@ pub(super) enum Visibility {
 impl Visibility {
     /// Returns the current visibility of `user`. A user who is not a member has no rank.
     pub(super) fn of(room: &RoomView, channel: ChannelId, user: UserId) -> Self {
-        let hides_user = |channel: &Channel| {
-            channel.is_auditorium() && !channel.member(user).is_some_and(Member::has_rank)
-        };
-        if room.replicas.channel_by_id(channel).is_some_and(hides_user) { Self::Hidden } else { Self::Shown }
+        let is_hidden =
+            room.replicas.channel_by_id(channel).is_some_and(|found| found.hides_presence_of(user));
+        if is_hidden { Self::Hidden } else { Self::Shown }
     }
 }
 

@@ -40,7 +40,7 @@ fn add_recipient_nodes(replicas: &Replicas, request: &Request, hint: &mut Hint) 
     let sender = request.origin?.user;
     match &request.command {
         Command::Channel(ChannelCommand::Message { target: Target::Channel { channel, .. }, .. }) => {
-            let members = &replicas.shard(channel.shard).channel(*channel)?.members;
+            let members = &replicas.channel_by_id(*channel)?.members;
             add_user_nodes(replicas, members.len(), members.users(), hint)
         }
         Command::Channel(ChannelCommand::Message { target: Target::User { user }, .. }) => {

@@ -298,7 +298,7 @@ fn add_channels(
 
 /// Returns a reference to the channel if `user` is a member of it.
 fn channel_if_member(replicas: &Replicas, user: UserId, channel: ChannelId) -> Option<ChannelRef> {
-    let channel = replicas.shard(channel.shard).channel(channel)?;
+    let channel = replicas.channel_by_id(channel)?;
     channel.member(user).map(|_| ChannelRef::new(channel))
 }
 

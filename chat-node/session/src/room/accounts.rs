@@ -12,7 +12,7 @@ use crate::room::RoomView;
 impl RoomView {
     /// Returns whether a user who is signed in to `account` is currently in the channel.
     pub(crate) fn is_account_in_channel(&self, account: &str, channel: ChannelId) -> bool {
-        let Some(channel) = self.replicas.shard(channel.shard).channel(channel) else { return false };
+        let Some(channel) = self.replicas.channel_by_id(channel) else { return false };
         self.replicas.directory().users_of_account(account).iter().any(|user| channel.member(*user).is_some())
     }
 

@@ -83,7 +83,7 @@ impl Replicas {
     /// Returns the users who receive an invitation of `target`: that user, and the other users of its account
     /// who are not in the channel.
     pub(crate) fn invited_users(&self, target: UserId, channel: ChannelId) -> Vec<UserId> {
-        let channel = self.shard(channel.shard).channel(channel);
+        let channel = self.channel_by_id(channel);
         let mut users = self.other_users_of_account(target);
         users.retain(|user| channel.is_none_or(|channel| channel.member(*user).is_none()));
         users.push(target);

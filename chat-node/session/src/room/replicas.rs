@@ -161,7 +161,7 @@ impl Replicas {
 
     /// Returns the IDs and names of the channels that `user` has joined.
     pub(crate) fn joined_channels(&self, user: UserId) -> Vec<ChannelRef> {
-        let found = self.channels_of(user).filter_map(|channel| self.shard(channel.shard).channel(channel));
+        let found = self.channels_of(user).filter_map(|channel| self.channel_by_id(channel));
         found.map(ChannelRef::new).collect()
     }
 

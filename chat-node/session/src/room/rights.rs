@@ -76,6 +76,11 @@ impl RoomView {
                 .is_some_and(|facts| self.config.sign_in_rules.matches_restrictive_rule(facts))
     }
 
+    /// Returns whether the configuration lists the account name among the server operators.
+    pub(crate) fn is_listed_as_server_operator(&self, account: &str) -> bool {
+        self.config.server_operators.iter().any(|name| casemap::eq_ignore_case(name, account))
+    }
+
     pub(crate) fn may_be_server_operator(&self, account: &Account) -> bool {
         self.matches_names_or_rules(
             account,
@@ -88,7 +93,7 @@ impl RoomView {
     ///
     /// The final decision is made by [`Self::may_be_server_operator`], once the claims are stored.
     pub(crate) fn token_may_grant_server_operator(&self, account: &str, facts: &BTreeSet<Fact>) -> bool {
-        self.config.server_operators.iter().any(|name| casemap::eq_ignore_case(name, account))
+        self.is_listed_as_server_operator(account)
             || self.config.sign_in_rules.server_operators.iter().any(|rule| rule.is_met_by(facts))
     }
 

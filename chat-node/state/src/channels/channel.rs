@@ -249,6 +249,12 @@ impl Channel {
         self.has(ChannelFlag::Auditorium)
     }
 
+    /// Returns whether the channel is an auditorium in which `user` has no rank, so that other members receive no
+    /// presence updates about `user`.
+    pub fn hides_presence_of(&self, user: UserId) -> bool {
+        self.is_auditorium() && !self.member(user).is_some_and(Member::has_rank)
+    }
+
     /// Returns whether `viewer` may look up the members who have no rank. In an auditorium, that takes the rank of a
     /// half-operator.
     pub fn shows_all_members_to(&self, viewer: UserId) -> bool {

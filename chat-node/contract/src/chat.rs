@@ -116,7 +116,7 @@ pub struct HistorySettings<Duration = Span> {
     pub max_share_percent: Option<u8>,
 }
 
-/// IRC length and count limits, which are advertised to clients.
+/// Length and count limits. Those with a name in parentheses are advertised to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
@@ -128,6 +128,13 @@ pub struct ChatLimits {
     /// Maximum number of channels that a user may be in (CHANLIMIT).
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.channels_per_user)))]
     pub channels_per_user: u16,
+
+    /// Maximum number of registered or kept channels that one account may be the founder of. Archived channels do
+    /// not count. Defaults to 50. Set the same value on every node.
+    // Omitted when unset, because nodes of earlier versions reject the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = MAX_REGISTERED_CHANNELS_PER_ACCOUNT)))]
+    pub registered_channels_per_account: Option<u16>,
 
     /// Maximum length of a channel name in bytes (CHANNELLEN).
     #[cfg_attr(feature = "schema", schemars(range(min = 2, max = ChatLimits::MAX.channel_length)))]
@@ -160,6 +167,12 @@ pub const CHANNEL_FLAGS: &str = "CHMRimnstu";
 /// Upper bound for `maxMessages`, the number of messages kept per channel.
 pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;
 
+/// The value of `registeredChannelsPerAccount` if it is not set.
+pub const DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 50;
+
+/// Upper bound for `registeredChannelsPerAccount`.
+pub(crate) const MAX_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 10_000;
+
 impl<Duration: From<Span>> Default for HistorySettings<Duration> {
     fn default() -> Self {
         Self {
@@ -176,6 +189,7 @@ impl ChatLimits {
     pub const MAX: Self = Self {
         nick_length: 64,
         channels_per_user: 10_000,
+        registered_channels_per_account: Some(MAX_REGISTERED_CHANNELS_PER_ACCOUNT),
         channel_length: 200,
         topic_length: 390,
         kick_length: 390,
@@ -190,6 +204,7 @@ impl Default for ChatLimits {
         Self {
             nick_length: 30,
             channels_per_user: 100,
+            registered_channels_per_account: None,
             channel_length: 64,
             topic_length: 390,
             kick_length: 390,

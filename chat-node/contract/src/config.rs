@@ -9,7 +9,10 @@ use chat_features::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 pub use crate::{
-    chat::{CHANNEL_FLAGS, ChatLimits, DeclaredChannel, HistorySettings, MAX_HISTORY_MESSAGES},
+    chat::{
+        CHANNEL_FLAGS, ChatLimits, DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT, DeclaredChannel, HistorySettings,
+        MAX_HISTORY_MESSAGES,
+    },
     connection_limits::ConnectionLimits,
     listeners::{
         ControlListener, Listeners, PEER_NAME, PeerListener, PeerTls, SecureTcpListener, SecureWebListener,
@@ -618,6 +621,7 @@ mod tests {
             "files",
             "push",
             "keepChannels",
+            "registeredChannelsPerAccount",
         ] {
             assert!(
                 !text.contains(key),

@@ -4,6 +4,7 @@
 use chat_features::FeatureLevel;
 
 use crate::{
+    chat::MAX_REGISTERED_CHANNELS_PER_ACCOUNT,
     config::{
         ChatLimits, MAX_CONNECTIONS, MAX_HISTORY_MESSAGES, MAX_RESUME_WINDOW, MAX_SHARDS,
         MAX_TOLERATED_FAILURES, MAX_WORKERS,
@@ -33,6 +34,7 @@ const NUMBER_RANGES: &[(&str, u64, u64)] = &[
     ("limits.maxWaitingOutput", 65_536, 256 * 1024 * 1024),
     ("chat.limits.nickLength", 1, ChatLimits::MAX.nick_length as u64),
     ("chat.limits.channelsPerUser", 1, ChatLimits::MAX.channels_per_user as u64),
+    ("chat.limits.registeredChannelsPerAccount", 1, MAX_REGISTERED_CHANNELS_PER_ACCOUNT as u64),
     ("chat.limits.channelLength", 2, ChatLimits::MAX.channel_length as u64),
     ("chat.limits.topicLength", 1, ChatLimits::MAX.topic_length as u64),
     ("chat.limits.kickLength", 1, ChatLimits::MAX.kick_length as u64),

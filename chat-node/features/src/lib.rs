@@ -193,6 +193,8 @@ features! {
     Auditoriums = 7,
     /// A resume reports [no gap](protocol.md#large-channels) for joins and departures that the client would not receive.
     SeparatePresenceGaps = 7,
+    /// [Archived channels](chatting.md#archive-a-channel).
+    ArchivedChannels = 7,
 }
 
 #[cfg(test)]

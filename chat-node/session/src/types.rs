@@ -102,6 +102,8 @@ pub struct SessionConfig {
     pub offline_messages: bool,
     /// Whether a channel that an account creates is registered and kept, unless the client requests otherwise.
     pub keep_channels: bool,
+    /// Maximum number of channels that an account may be the founder of, not counting archived channels.
+    pub registered_channels_per_account: u16,
     /// `None` if file uploads are off.
     pub file_host: Option<FileHost>,
     /// `None` if push notifications are off.

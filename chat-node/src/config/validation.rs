@@ -284,6 +284,9 @@ fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
     ] {
         check_range(&format!("chat.limits.{key}"), value.into())?;
     }
+    if let Some(count) = limits.registered_channels_per_account {
+        check_range("chat.limits.registeredChannelsPerAccount", count.into())?;
+    }
     check_duration("chat.history.maxAge", chat.history.max_age)?;
     check_range("chat.history.maxMessages", chat.history.max_messages.into())?;
     if let Some(percent) = chat.history.max_share_percent {

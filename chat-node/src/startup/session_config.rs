@@ -34,6 +34,8 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
         stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
         offline_messages: config.accounts.offline_messages,
         keep_channels: config.chat.keep_channels,
+        registered_channels_per_account: (config.chat.limits.registered_channels_per_account)
+            .unwrap_or(contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT),
         file_host: config.files.as_ref().and_then(|files| {
             Some(FileHost {
                 upload_url: files.upload_url(),

@@ -48,6 +48,7 @@ pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
     let contract::config::ChatLimits {
         nick_length,
         channels_per_user,
+        registered_channels_per_account: _,
         channel_length,
         topic_length,
         kick_length,

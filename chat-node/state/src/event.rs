@@ -6,6 +6,7 @@ use chat_features::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    channels::Member,
     command::{Message, ModeChange, Target, UserModes},
     ids::{ChannelId, Generation, Incarnation, Lineage, PersonId, Position, SessionId, ShardId, UserId},
 };
@@ -297,6 +298,20 @@ pub enum EventKind {
     // Directory.
     /// The preferences of the acting user changed.
     PreferencesChanged,
+
+    // Channel shards.
+    /// A channel was archived, which removed `members` from it. They are ordered by user ID.
+    ChannelArchived {
+        channel: ChannelId,
+        name: Arc<str>,
+        prefix: Arc<str>,
+        members: Vec<(UserId, Member)>,
+    },
+    /// An archived channel was reopened. It has no members yet.
+    ChannelReopened {
+        channel: ChannelId,
+        prefix: Arc<str>,
+    },
 }
 
 impl Event {

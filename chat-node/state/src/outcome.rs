@@ -102,6 +102,10 @@ pub enum Refusal {
     BadChannelName,
     /// The user sent JOIN for a channel that it is already in. The client gets no reply.
     AlreadyJoined,
+    /// The channel is archived, and therefore read-only.
+    ChannelArchived,
+    /// The channel cannot be archived, because the room's settings declare it.
+    ChannelDeclared,
 
     // Messages with a client-assigned ID.
     /// A message with this ID was already stored, at `position`.

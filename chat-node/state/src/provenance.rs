@@ -252,12 +252,15 @@ fn changes_channel(command: &ChannelCommand) -> bool {
                 | ChannelCommand::KickAccount { .. }
                 | ChannelCommand::Mode { .. }
                 | ChannelCommand::Redact { .. }
+                | ChannelCommand::RedactAsAccount { .. }
                 | ChannelCommand::Register { .. }
                 | ChannelCommand::SetAccess { .. }
                 | ChannelCommand::Unregister { .. }
                 | ChannelCommand::Keep { .. }
                 | ChannelCommand::JoinAndKeep { .. }
                 | ChannelCommand::Transfer { .. }
+                | ChannelCommand::Archive { .. }
+                | ChannelCommand::Reopen { .. }
         ),
     }
 }

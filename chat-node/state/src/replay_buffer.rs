@@ -70,7 +70,7 @@ pub enum Audience {
     Channel(ChannelId),
     /// The members of this channel, for joins, parts and quits.
     ChannelMembership(ChannelId),
-    /// The members of this channel, for kicks. These events also belong to [`Self::Channel`].
+    /// The members of this channel, for kicks and archiving. These events also belong to [`Self::Channel`].
     ChannelKicks(ChannelId),
     /// A single user, who either caused the event or is its target.
     User(UserId),
@@ -84,6 +84,8 @@ pub enum Audience {
     /// All clients that may have received messages which were later erased. Used for the events that report
     /// an erasure.
     Erasures,
+    /// All clients, for the events that reopen an archived channel.
+    Reopenings,
 }
 
 /// An event returned by a lookup in the replay buffer.
@@ -248,6 +250,12 @@ fn for_each_audience(event: &Event, mut visit: impl FnMut(Audience)) {
             visit(Audience::User(*user));
             channels.iter().for_each(|channel| visit(Audience::ChannelMembership(*channel)));
         }
+        EventKind::ChannelArchived { channel, members, .. } => {
+            visit(Audience::Channel(*channel));
+            visit(Audience::ChannelKicks(*channel));
+            members.iter().for_each(|(user, _)| visit(Audience::User(*user)));
+        }
+        EventKind::ChannelReopened { .. } => visit(Audience::Reopenings),
         EventKind::UserModesChanged { user, .. } => visit(Audience::User(*user)),
         EventKind::MessagesErased { .. } => visit(Audience::Erasures),
         kind => {
@@ -528,6 +536,7 @@ pub(crate) fn estimated_size(event: &Event) -> usize {
             }
             EventKind::ModeChanged { prefix, changes, .. } => prefix.len() + 64 * changes.len(),
             EventKind::Forgotten { channels, .. } => 24 * channels.len(),
+            EventKind::ChannelArchived { prefix, members, .. } => prefix.len() + 32 * members.len(),
             EventKind::Settings { topics, .. } => topics.iter().map(|(_, topic)| 24 + topic.len()).sum(),
             EventKind::NodeRegistered { detached, .. } | EventKind::NodeDropped { detached, .. } => {
                 8 * detached.len()

@@ -6,13 +6,13 @@ use chat_features::FeatureLevel;
 use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
-        AccountId, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag,
-        Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction, Fact,
-        FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate,
-        HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank,
-        MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel,
-        OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause,
-        SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey,
+        AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand,
+        ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction,
+        Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage,
+        HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind,
+        MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount,
+        NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand,
+        PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -217,6 +217,7 @@ fn directory_commands() -> Vec<DirectoryCommand> {
             reason: "gone".into(),
         },
         DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Critical)),
+        DirectoryCommand::ForgetChannelSettings { names: ["#lounge".to_owned()].into() },
     ]
 }
 
@@ -420,7 +421,17 @@ fn channel_commands() -> Vec<ChannelCommand> {
             prefix: "ann!~a@host".into(),
             cause: QuitCause::Deliberate,
         },
+        ChannelCommand::Archive { channel, account: Some(acting_account()), prefix: "ann!~a@host".into() },
+        ChannelCommand::Reopen { channel, account: Some(acting_account()), prefix: "ann!~a@host".into() },
+        ChannelCommand::RedactAsAccount {
+            account: acting_account(),
+            redact: Box::new(ChannelCommand::UnregisterOrphaned { channel }),
+        },
     ]
+}
+
+fn acting_account() -> ActingAccount {
+    ActingAccount { number: ACCOUNT, id: AccountId { name: "ann".into(), registered_at_ms: 1 } }
 }
 
 fn entry() -> Entry {

@@ -98,6 +98,13 @@ fn event_kinds() -> Vec<EventKind> {
             readers: vec![(PersonId::Account(ACCOUNT), "bob".into())],
         },
         EventKind::PreferencesChanged,
+        EventKind::ChannelArchived {
+            channel,
+            name: "#lounge".into(),
+            prefix: "ann!~a@host".into(),
+            members: Vec::new(),
+        },
+        EventKind::ChannelReopened { channel, prefix: "ann!~a@host".into() },
     ]
 }
 

@@ -147,6 +147,7 @@ fn configurations() -> Vec<NodeConfig> {
 
 fn set_level_6_keys(config: &mut NodeConfig) {
     config.chat.keep_channels = true;
+    config.chat.limits.registered_channels_per_account = Some(500);
     config.chat.history.max_share_percent = Some(10);
     config.hooks = vec![Hook {
         name: "alerts".into(),

@@ -625,6 +625,7 @@ pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
         stay_signed_in_ms: 0,
         offline_messages: true,
         keep_channels: false,
+        registered_channels_per_account: contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT,
         file_host: None,
         push: None,
         reconnect_to: "*".to_owned(),

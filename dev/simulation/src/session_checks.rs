@@ -239,6 +239,13 @@ impl ExpectedEventCollector<'_> {
                     self.memberships.remove(channel);
                 }
             }
+            EventKind::ChannelArchived { channel, name, prefix, .. }
+                if self.memberships.contains_key(channel) =>
+            {
+                let reason = format!("Archived by {}", prefix.split('!').next().unwrap_or_default());
+                self.expect_event(event, describe_event("PART", &self.session.username, name, &reason));
+                self.memberships.remove(channel);
+            }
             EventKind::TopicChanged { channel, name, prefix, topic }
                 if self.memberships.contains_key(channel) =>
             {
@@ -247,7 +254,8 @@ impl ExpectedEventCollector<'_> {
             EventKind::ModeChanged { channel, name, prefix, changes } => {
                 self.apply_prefix_changes(*channel, changes);
                 if self.memberships.contains_key(channel) {
-                    self.expect_event(event, describe_event("MODE", username(prefix), name, ""));
+                    let source = if prefix.contains('!') { username(prefix) } else { "server" };
+                    self.expect_event(event, describe_event("MODE", source, name, ""));
                 }
             }
             EventKind::Message { target, name, message, .. } => {

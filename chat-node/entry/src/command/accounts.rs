@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::MemberRank,
+    command::{AccountId, MemberRank},
     ids::{AccountNumber, UserId},
 };
 
@@ -28,6 +28,14 @@ pub struct JoiningAccount {
     /// Channel list entries, such as ban exceptions, that were added for the name during this period do not
     /// apply to this account.
     pub previous_owner_period: Option<Period>,
+}
+
+/// The account of a user who acts on a channel without being its member. It has both identifiers, because
+/// memberships refer to the number, and registrations to the ID.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ActingAccount {
+    pub number: AccountNumber,
+    pub id: AccountId,
 }
 
 /// A user who is being invited to a channel.

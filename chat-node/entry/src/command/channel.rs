@@ -6,8 +6,8 @@ use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ChannelFlag, DeletedAccount, FloodLimit, HookMessage, Identity, Invitee, JoiningAccount, MemberRank,
-    Message, ModeChange, QuitCause, nested,
+    ActingAccount, ChannelFlag, DeletedAccount, FloodLimit, HookMessage, Identity, Invitee, JoiningAccount,
+    MemberRank, Message, ModeChange, QuitCause, nested,
 };
 use crate::{
     conversation::{ConversationKey, MessageStamp},
@@ -260,6 +260,25 @@ pub enum ChannelCommand {
         prefix: Arc<str>,
         cause: QuitCause,
     },
+    /// Archives a channel: removes all its members, and makes it read-only and kept. If the channel is not
+    /// registered, `account` becomes its founder.
+    Archive {
+        channel: ChannelId,
+        account: Option<ActingAccount>,
+        prefix: Arc<str>,
+    },
+    /// Reopens an archived channel, and adds it to the channel lists of its former members.
+    Reopen {
+        channel: ChannelId,
+        account: Option<ActingAccount>,
+        prefix: Arc<str>,
+    },
+    /// A `Redact` in an archived channel, where the requester's rank belongs to an account and not to a member.
+    RedactAsAccount {
+        account: ActingAccount,
+        #[serde(deserialize_with = "nested::deserialize")]
+        redact: Box<ChannelCommand>,
+    },
 }
 
 impl ChannelCommand {
@@ -277,6 +296,14 @@ impl ChannelCommand {
     /// Returns the feature that added this command, or `None` if every feature level has the command.
     pub(super) fn required_feature(&self) -> Option<Feature> {
         match self {
+            Self::AsServerOperator(command)
+                if command.required_feature() == Some(Feature::ArchivedChannels) =>
+            {
+                Some(Feature::ArchivedChannels)
+            }
+            Self::Archive { .. } | Self::Reopen { .. } | Self::RedactAsAccount { .. } => {
+                Some(Feature::ArchivedChannels)
+            }
             Self::AsServerOperator(command) if command.keeps_channel() => Some(Feature::KeptChannels),
             Self::AsServerOperator(command) if command.uses_account_numbers() => {
                 Some(Feature::AccountOwnership)

@@ -20,7 +20,7 @@ use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    accounts::{DeletedAccount, Invitee, JoiningAccount, NamedAccount, Period},
+    accounts::{ActingAccount, DeletedAccount, Invitee, JoiningAccount, NamedAccount, Period},
     channel::{AccountId, ChannelCommand, Target},
     credentials::{
         Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,
@@ -371,6 +371,11 @@ pub enum DirectoryCommand {
     },
     /// Reports that the proposing node is short of memory, or with `None` that the shortage has ended.
     SetMemoryShortage(Option<MemoryShortage>),
+    /// Removes the requesting user's read markers and notification levels for the given case-folded channel names.
+    /// Proposed for archived channels, to make room for other conversations.
+    ForgetChannelSettings {
+        names: BTreeSet<String>,
+    },
 }
 
 impl DirectoryCommand {
@@ -432,6 +437,7 @@ impl DirectoryCommand {
             Self::SignOutAllUsers => Some(Feature::SignOutAllUsers),
             Self::Disconnect { .. } => Some(Feature::QuitCauses),
             Self::SetMemoryShortage(_) => Some(Feature::MemoryShortages),
+            Self::ForgetChannelSettings { .. } => Some(Feature::ArchivedChannels),
         }
     }
 

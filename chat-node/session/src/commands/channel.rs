@@ -18,6 +18,7 @@ use crate::{
             announce_account_to_shard, check_memory_for_join, prepare_account_join,
             remove_from_account_channels,
         },
+        archives::reject_archived_channel,
         channel_info::send_channel_info,
         channel_service::registration::{charge_registration, require_kept_channels},
         long_reply::names_reply_capacity,
@@ -109,12 +110,23 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
     let is_full = cx.room.replicas.channels_of(cx.identity.user).count() >= limit;
     if is_full {
         for JoinTarget { name, .. } in &targets {
-            cx.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
+            if cx.room.replicas.is_archived_name(name) {
+                reject_archived_channel(cx, "JOIN", name);
+            } else {
+                cx.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
+            }
         }
         return targets.len();
     }
     let mut rejected_count = 0;
     while let Some(JoinTarget { name, key, keep }) = targets.pop_front() {
+        if cx.room.replicas.is_archived_name(&name) {
+            reject_archived_channel(cx, "JOIN", &name);
+            // The account's list can still have an earlier channel of this name.
+            remove_from_account_channels(cx, cx.identity.user, &name);
+            rejected_count += 1;
+            continue;
+        }
         if !check_memory_for_join(cx, &name) {
             rejected_count += 1;
             continue;
@@ -221,7 +233,7 @@ fn show_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) {
         return;
     };
     let member = channel.member(cx.identity.user).is_some();
-    if !member && channel.has(ChannelFlag::Secret) {
+    if !member && channel.has(ChannelFlag::Secret) && !cx.room.may_read_archive(cx.identity.user, channel) {
         cx.send_numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
     } else if channel.topic.is_none() {
         cx.send_numeric(numeric::RPL_NOTOPIC, &[&channel_ref.name]);

@@ -119,6 +119,7 @@ fn show_invitations(cx: &mut CommandContext<'_>) {
     let invited = replicas.channels().iter().flat_map(|shard| {
         shard
             .channels()
+            .filter(move |channel| !shard.is_archived(channel.id))
             .filter(move |channel| shard.is_invited(channel, user, account) && channel.member(user).is_none())
     });
     let invited: Vec<ChannelRef> = invited.map(ChannelRef::new).collect();

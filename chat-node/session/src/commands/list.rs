@@ -33,6 +33,7 @@ pub(crate) fn handle_list(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         })
         .filter(|channel| is_channel_visible(channel, Some(cx.identity.user)))
         .filter(|channel| !cx.room.replicas.shard(channel.id.shard).is_empty_and_awaiting_deletion(channel))
+        .filter(|channel| !cx.room.replicas.is_archived(channel.id))
         .filter(|channel| request.accepts(&channel_summary(cx.room, channel)));
     for channel in shown {
         let topic = channel.topic.as_ref().map_or("", |topic| &topic.text);

@@ -3,6 +3,7 @@
 //! The handlers have no state of their own. `../worker/command_table.rs` maps each command to its handler.
 
 pub(crate) mod account_channels;
+pub(crate) mod archives;
 pub(crate) mod channel;
 pub(crate) mod channel_info;
 pub(crate) mod channel_service;

@@ -19,7 +19,11 @@ use chat_state::{
 
 use crate::{
     clients::context::CommandContext,
-    commands::{channel::is_channel_visible, params::require_channel, preferences::set_preference},
+    commands::{
+        channel::is_channel_visible,
+        params::{check_not_archived, require_channel},
+        preferences::set_preference,
+    },
     connection::pending_commands::PendingKind,
     fixed_limits::MAX_MODES,
     lines::{channel_flag, flag_letter, format_mode_changes, to_protocol_rank},
@@ -55,7 +59,8 @@ fn handle_channel_mode(cx: &mut CommandContext<'_>, name: &str, line: &Line<'_>)
         _ => false,
     };
     let may_change = items.iter().all(is_read_only)
-        || ((items.iter().all(removes_own_rank) || check_channel_operator(cx, &channel_ref))
+        || (check_not_archived(cx, &channel_ref)
+            && (items.iter().all(removes_own_rank) || check_channel_operator(cx, &channel_ref))
             && cx.check_writable("MODE"));
     let mut changes = Vec::new();
     for item in items {

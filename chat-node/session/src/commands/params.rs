@@ -4,7 +4,9 @@ use chat_protocol::{Folded, casemap, numeric};
 use chat_state::ids::UserId;
 
 use crate::{
-    clients::context::CommandContext, commands::channel::is_channel_visible, room::replicas::ChannelRef,
+    clients::context::CommandContext,
+    commands::{archives::reject_archived_channel, channel::is_channel_visible},
+    room::replicas::ChannelRef,
 };
 
 /// Returns the ID and current nick of the user named `nick`. Sends `ERR_NOSUCHNICK` if there is no such
@@ -18,12 +20,22 @@ pub(super) fn require_user(cx: &mut CommandContext<'_>, nick: &str) -> Option<(U
     Some((user, cx.room.replicas.nick_or(user, nick)))
 }
 
-/// Returns whether the user is a channel member or a server operator. If not, sends `ERR_NOTONCHANNEL`.
+/// Returns whether the channel is open, and the user is its member or a server operator. If not, sends an error.
 ///
 /// Commands from other users must not reach the channel's shard, because the shard may not know those
 /// users.
 pub(super) fn check_member_or_server_operator(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) -> bool {
-    cx.room.is_server_operator(cx.identity.user) || check_membership(cx, channel_ref)
+    check_not_archived(cx, channel_ref)
+        && (cx.room.is_server_operator(cx.identity.user) || check_membership(cx, channel_ref))
+}
+
+/// Returns whether the channel is open. If it is archived, sends `FAIL * CHANNEL_ARCHIVED`.
+pub(super) fn check_not_archived(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) -> bool {
+    let is_archived = cx.room.replicas.is_archived(channel_ref.id);
+    if is_archived {
+        reject_archived_channel(cx, "*", &channel_ref.name);
+    }
+    !is_archived
 }
 
 /// Splits a comma-separated list of names and removes case-insensitive duplicates.
@@ -43,8 +55,10 @@ pub(super) fn split_unique_names(list: &str) -> Vec<&str> {
 pub(super) fn require_channel(cx: &mut CommandContext<'_>, name: &str) -> Option<ChannelRef> {
     let channel = cx.room.replicas.channel(name).filter(|known| {
         let channel = cx.room.replicas.shard(known.id.shard).channel(known.id);
-        channel.is_some_and(|channel| is_channel_visible(channel, Some(cx.identity.user)))
-            || cx.room.is_server_operator(cx.identity.user)
+        let user = cx.identity.user;
+        channel.is_some_and(|channel| {
+            is_channel_visible(channel, Some(user)) || cx.room.may_read_archive(user, channel)
+        }) || cx.room.is_server_operator(user)
     });
     if channel.is_none() {
         cx.send_numeric(numeric::ERR_NOSUCHCHANNEL, &[name]);

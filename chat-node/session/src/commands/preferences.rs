@@ -3,6 +3,8 @@
 //!
 //! Clients with the `chatroom.dev/preferences` capability are sent the full list of these preferences.
 
+use std::mem::discriminant;
+
 use chat_features::Feature;
 use chat_protocol::{
     Capability, Line, LineWriter, Mask, Numeric, casemap,
@@ -17,6 +19,7 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     commands::{
+        archives::forget_archives_if_full,
         mode::send_user_modes,
         params::{require_user, split_unique_names},
     },
@@ -167,6 +170,12 @@ pub(super) fn set_preference(
         && cx.check_setting_writable(verb, is_set)
         && (!adds_entry || cx.check_storage_quota(verb, subject, StoredItem::Preference(subject)))
     {
+        if is_set && preference.conversation().is_some() {
+            let all = cx.room.replicas.directory().preferences(cx.identity.user).into_iter().flatten();
+            let same_kind = all.filter(|other| discriminant(*other) == discriminant(&preference));
+            let conversations: Vec<&str> = same_kind.filter_map(Preference::conversation).collect();
+            forget_archives_if_full(cx, &conversations, preference.max_count());
+        }
         let command = Command::Directory(DirectoryCommand::SetPreference { preference, is_set });
         cx.propose(
             ShardId::DIRECTORY,

@@ -7,14 +7,17 @@ use chat_features::Feature;
 use chat_protocol::{Capability, Line, LineWriter, UnixMillis, casemap, name};
 use chat_state::{
     command::{Command, DirectoryCommand},
+    directory::MAX_MARKERS_PER_OWNER,
     event::EventKind,
     ids::{Position, ShardId, UserId},
     replay_buffer::Audience,
 };
 
 use crate::{
-    clients::context::CommandContext, commands::channel::is_channel_visible,
-    connection::pending_commands::PendingKind, rate_limits::storage_quota::StoredItem,
+    clients::context::CommandContext,
+    commands::{archives::forget_archives_if_full, channel::is_channel_visible},
+    connection::pending_commands::PendingKind,
+    rate_limits::storage_quota::StoredItem,
     room::replicas::Replicas,
 };
 
@@ -52,6 +55,11 @@ pub(crate) fn handle_markread(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         }
     };
     if may_store {
+        if current.is_none() {
+            let targets: Vec<&str> =
+                cx.room.replicas.directory().read_marker_targets(cx.identity.user).collect();
+            forget_archives_if_full(cx, &targets, MAX_MARKERS_PER_OWNER);
+        }
         let at_ms =
             at_ms.min(max_read_marker_ms(&cx.room.replicas, cx.identity.user, target, cx.room.now.unix_ms));
         let stored_name = marker_account(&cx.room.replicas, target).unwrap_or(target);
@@ -88,11 +96,12 @@ pub(crate) fn marker_names(replicas: &Replicas, target: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns whether `target` is a channel that `user` can see, an account, a user who is online, or the
+/// Returns whether `target` is an open channel that `user` can see, an account, a user who is online, or the
 /// peer of one of the direct conversations of `user`.
 fn is_known_target(replicas: &Replicas, user: UserId, target: &str) -> bool {
     if name::is_channel_target(target) {
-        return replicas.find_channel(target).is_some_and(|channel| is_channel_visible(channel, Some(user)));
+        let open_channel = replicas.find_channel(target).filter(|channel| !replicas.is_archived(channel.id));
+        return open_channel.is_some_and(|channel| is_channel_visible(channel, Some(user)));
     }
     replicas.directory().account(target).is_some() || replicas.direct_history(user, target).is_some()
 }

@@ -79,7 +79,7 @@ fn redactable_history<'a>(
     let replicas = &room.replicas;
     match replicas.find_channel(target).filter(|_| room.is_server_operator(user)) {
         Some(channel) => Some(vec![replicas.shard(channel.id.shard).history(channel.id)]),
-        None => Some(replicas.readable_conversation(user, target)?.parts),
+        None => Some(room.readable_conversation_or_archive(user, target)?.parts),
     }
 }
 
@@ -147,10 +147,12 @@ fn propose_redaction(
         attribution,
     });
     let original = Box::new((ConversationKey::for_message(sender, sent_to, sent), original.stamp()));
-    let command = cx.room.with_operator_privileges(
-        cx.identity,
-        ChannelCommand::Redact { original, is_own: is_by_author, target, message },
-    );
+    let is_archived = matches!(target, Target::Channel { channel, .. } if replicas.is_archived(channel));
+    let mut command = ChannelCommand::Redact { original, is_own: is_by_author, target, message };
+    if is_archived && let Some(account) = replicas.acting_account(user) {
+        command = ChannelCommand::RedactAsAccount { account, redact: Box::new(command) };
+    }
+    let command = cx.room.with_operator_privileges(cx.identity, command);
     let kind = PendingKind::Redact { target: written.to_owned(), msgid: msgid.to_owned() };
     cx.propose(shard, Command::Channel(command), kind);
 }

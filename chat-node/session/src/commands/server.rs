@@ -176,6 +176,7 @@ pub(crate) fn send_lusers<Who>(cx: &mut CommandContext<'_, Who>) {
     let invisible = cx.room.user_activity.invisible_count();
     let channels: usize =
         cx.room.replicas.channels().iter().map(chat_state::channels::ChannelShard::channel_count).sum();
+    let channels = channels - cx.room.replicas.archived_channel_count();
     let visible = users.saturating_sub(invisible);
     let text = format!("There are {visible} users and {invisible} invisible on 1 servers");
     cx.send_numeric_with_text(numeric::RPL_LUSERCLIENT, &[], &text);

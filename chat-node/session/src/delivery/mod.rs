@@ -2,6 +2,7 @@
 //! clients whose commands caused them.
 
 mod accounts;
+pub(crate) mod archives;
 mod burst_log;
 pub(crate) mod channels;
 pub(crate) mod completion;

@@ -26,17 +26,18 @@ pub(crate) fn notify_preference_change(
     proposal: &Proposal,
     requester: Option<&Requester>,
 ) {
-    let (Some(origin), Command::Directory(DirectoryCommand::SetPreference { preference, is_set })) =
-        (proposal.origin, &proposal.command)
-    else {
-        return;
-    };
-    let (own, sign) = (requester.map(Requester::reply_target), if *is_set { '+' } else { '-' });
+    let Some(origin) = proposal.origin else { return };
     let users = room.replicas.users_of_person(PersonId::Guest(origin.user));
     let recipients: Vec<_> =
         users.iter().flat_map(|user| clients.connections.of_user(*user)).copied().collect();
+    for id in &recipients {
+        send_preferences(&mut clients.for_connection(room, *id));
+    }
+    let Command::Directory(DirectoryCommand::SetPreference { preference, is_set }) = &proposal.command else {
+        return;
+    };
+    let (own, sign) = (requester.map(Requester::reply_target), if *is_set { '+' } else { '-' });
     for id in recipients {
-        send_preferences(&mut clients.for_connection(room, id));
         if *preference == Preference::AccountsOnly {
             send_user_modes(
                 &mut clients.reply_to(room, ReplyTarget::for_recipient(id, own)),

@@ -7,8 +7,14 @@ use crate::{
     clients::{Clients, context::CommandContext},
     close::CloseReason,
     commands::{
-        channel::reject_kept_channel, preferences::send_list_full_error, read_marker::send_read_marker,
-        redact::reject_redaction, session::NICK_OWNED_MESSAGE, web_push::reject_web_push,
+        archives::{archived_message, reject_archived_channel},
+        channel::reject_kept_channel,
+        channel_service::archiving::declared_channel_message,
+        preferences::send_list_full_error,
+        read_marker::send_read_marker,
+        redact::reject_redaction,
+        session::NICK_OWNED_MESSAGE,
+        web_push::reject_web_push,
     },
     connection::{
         pending_commands::{PendingKind, ReplyTarget, Requester},
@@ -18,6 +24,7 @@ use crate::{
     delivery::completion::complete_request,
     lines::msgid,
     room::RoomView,
+    service::Service,
     sign_in::{
         devices::reply_device_change,
         outcome::{ACCOUNT_EXISTS, NO_SPACE_FOR_ACCOUNTS},
@@ -39,6 +46,12 @@ fn reply_rule_refusal<Who>(cx: &mut CommandContext<'_, Who>, kind: &PendingKind,
         Refusal::ListFull if matches!(kind, PendingKind::Join { .. }) => {
             reject_kept_channel(cx, subject, "The room has reached its limit of registered channels.");
         }
+        Refusal::ChannelArchived if kind.command_name() == "NOTICE" => {}
+        Refusal::ChannelArchived if matches!(kind, PendingKind::Message { .. }) => {
+            cx.send_numeric_with_text(numeric::ERR_CANNOTSENDTOCHAN, &[subject], &archived_message(subject));
+        }
+        Refusal::ChannelArchived => reject_archived_channel(cx, kind.command_name(), subject),
+        Refusal::ChannelDeclared => cx.notice_from(Service::ChanServ, &declared_channel_message(subject)),
         Refusal::NickInUse => cx.send_numeric(numeric::ERR_NICKNAMEINUSE, &[subject]),
         Refusal::NickOwned => {
             cx.send_numeric_with_text(numeric::ERR_NICKNAMEINUSE, &[subject], NICK_OWNED_MESSAGE);

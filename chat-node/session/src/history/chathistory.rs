@@ -44,7 +44,7 @@ impl HistoryReads {
             return;
         }
         let (subcommand, target) = (request.subcommand(), request.target().unwrap_or("*"));
-        let Some(conversation) = cx.room.replicas.readable_conversation(cx.identity.user, target) else {
+        let Some(conversation) = cx.room.readable_conversation_or_archive(cx.identity.user, target) else {
             let text = "There is no such conversation, or you are not in it";
             cx.fail("CHATHISTORY", "INVALID_TARGET", &[subcommand, target], text);
             return;

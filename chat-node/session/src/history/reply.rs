@@ -25,7 +25,7 @@ use crate::{
 
 /// The IRCv3 batch reference tag used for history replies. It can be constant because these batches never
 /// overlap: each is written to the output all at once.
-const BATCH_REFERENCE: &str = "history";
+pub(crate) const BATCH_REFERENCE: &str = "history";
 
 /// Message tag that marks a history batch as incomplete, meaning that more messages are available.
 pub(super) const MORE_TAG: &str = "chatroom.dev/more";
@@ -229,7 +229,7 @@ pub(super) fn encode_history_record<Who>(
 ///
 /// The caller must already have added the `batch` tag to `lines` where needed. `tags` are the keys and
 /// values of the tags on the opening line.
-pub(super) fn send_history_batch<Who>(
+pub(crate) fn send_history_batch<Who>(
     cx: &mut CommandContext<'_, Who>,
     kind: &str,
     target: Option<&str>,

@@ -14,6 +14,7 @@ use chat_state::{
 
 use crate::{
     clients::{Clients, context::CommandContext},
+    commands::archives::charge_archive_scan,
     connection::{history_read::Keep, pending_commands::RunningSearch},
     history::{
         HistoryReads,
@@ -21,7 +22,7 @@ use crate::{
         jobs::{SearchJob, SearchJobResult},
         reply::{MORE_TAG, OUTPUT_FULL_MESSAGE, encode_history, send_history_batch},
     },
-    room::{RoomView, replicas::Replicas},
+    room::RoomView,
     types::ConnectionId,
 };
 
@@ -39,7 +40,7 @@ impl HistoryReads {
             }
         };
         let (replicas, target) = (&cx.room.replicas, request.target.clone());
-        let Some(conversations) = searchable_conversations(replicas, cx.identity.user, target.as_deref())
+        let Some(conversations) = searchable_conversations(cx.room, cx.identity.user, target.as_deref())
         else {
             return cx.fail(
                 "SEARCH",
@@ -52,6 +53,9 @@ impl HistoryReads {
         let cost = if request.refers_to.is_empty() { SEARCH_COST_IN_COMMANDS } else { 1 };
         let search =
             Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
+        if target.is_none() {
+            charge_archive_scan(cx);
+        }
         let job_id = self.next_job_id();
         let label = cx.label;
         let direction = search.direction();
@@ -70,8 +74,7 @@ fn send_matches(
     search: &RunningSearch,
     Matches { records, next_ms }: &Matches,
 ) -> Result<(), String> {
-    let conversations =
-        searchable_conversations(&cx.room.replicas, cx.identity.user, search.target.as_deref());
+    let conversations = searchable_conversations(cx.room, cx.identity.user, search.target.as_deref());
     let parts =
         conversations.iter().flatten().flat_map(|(name, parts)| parts.iter().map(move |part| (*name, part)));
     let parts: BTreeMap<_, _> = parts.map(|(name, part)| (part.id(), (name, part))).collect();
@@ -115,22 +118,29 @@ pub(crate) fn complete_search(
     Some(id)
 }
 
-/// Returns the name and history of each of the user's conversations. If `target` is given, returns only
+/// Returns the name and history of each of the user's conversations and readable archives. If `target` is given, returns only
 /// the conversation with that name.
 ///
 /// Returns `None` if the user has no conversation named `target`.
 fn searchable_conversations<'a>(
-    replicas: &'a Replicas,
+    room: &'a RoomView,
     user: UserId,
     target: Option<&str>,
 ) -> Option<Vec<(&'a str, Vec<ConversationPart<'a>>)>> {
     if let Some(target) = target {
-        return replicas.readable_conversation(user, target).map(|buffer| vec![(buffer.name, buffer.parts)]);
+        return room
+            .readable_conversation_or_archive(user, target)
+            .map(|buffer| vec![(buffer.name, buffer.parts)]);
     }
+    let replicas = &room.replicas;
+    let archives = replicas
+        .readable_archives(user)
+        .into_iter()
+        .map(|(channel, _)| (&*channel.name, vec![replicas.shard(channel.id.shard).history(channel.id)]));
     let channels = replicas.channel_histories(user).map(|(name, part)| (name, vec![part]));
     let direct = replicas
         .direct_histories(user)
         .into_values()
         .map(|(nick, history)| (nick, history.parts().collect()));
-    Some(channels.chain(direct).collect())
+    Some(channels.chain(archives).chain(direct).collect())
 }

@@ -2,7 +2,7 @@
 //! state. Message history has limits of its own.
 //!
 //! The limits per account and per channel multiply: an address could register thousands of accounts, each
-//! with 50 channels that have full ban lists. Every command that adds such data is therefore charged to one
+//! with dozens of channels that have full ban lists. Every command that adds such data is therefore charged to one
 //! quota. The quota is a token bucket that holds one day's allowance. Each worker has its own buckets, which
 //! are not stored.
 

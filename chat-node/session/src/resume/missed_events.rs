@@ -14,6 +14,7 @@ use chat_state::{
 use crate::{
     clients::Clients,
     delivery::{
+        archives::{departure_from_archive, send_archived_note},
         direct_messages::{DirectMessage, is_addressed_by_account_name},
         invitations::copied_invitation,
     },
@@ -46,6 +47,13 @@ pub(super) fn replay_event(
 ) {
     let ReplayedEvent { shard, event, directory_at } = replayed;
     let shard = *shard;
+    if let Some(part @ Event { kind: EventKind::Parted { channel, .. }, .. }) =
+        departure_from_archive(room, event, identity.user)
+    {
+        let replayed = ReplayedEvent { shard, event: part.into(), directory_at: *directory_at };
+        replay_event(room, clients, id, identity, &replayed, nick_history);
+        return send_archived_note(&mut clients.for_connection(room, id), channel);
+    }
     if !should_replay_to(room, clients, id, identity, event) {
         return;
     }

@@ -27,7 +27,7 @@ use crate::{
         Phase,
         resume_status::{SessionStart, TokenConfirmation},
     },
-    delivery::erasures::announce_missed_erasures,
+    delivery::{archives::announce_missed_reopenings, erasures::announce_missed_erasures},
     registration::{Registrations, welcome::send_resume_token},
     resume::{
         gaps::{
@@ -235,6 +235,7 @@ fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, iden
     }
     send_replay_batch_marker(room, clients, id, false);
     announce_missed_erasures(room, clients, id, identity.user, &seen);
+    announce_missed_reopenings(room, clients, id, identity.user, &seen);
     for user in missed.pending_quits {
         clients.connections.add_quit_watchers(user, [id].into());
     }

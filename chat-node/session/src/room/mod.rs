@@ -4,6 +4,7 @@
 
 mod accounts;
 pub(crate) mod addressees;
+mod archives;
 pub(crate) mod backpressure;
 pub(crate) mod conversations;
 pub(crate) mod deletions;

@@ -90,6 +90,9 @@ impl NamesCache {
                 invalidate(*channel, user);
             }
             (EventKind::Kicked { channel, target, .. }, _) => invalidate(*channel, *target),
+            (EventKind::ChannelArchived { channel, .. }, _) => {
+                self.channels.get_mut().remove(channel);
+            }
             (EventKind::Forgotten { user, channels }, _) => {
                 channels.iter().for_each(|channel| invalidate(*channel, *user));
             }

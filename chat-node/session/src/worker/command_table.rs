@@ -7,6 +7,7 @@ use crate::{
     clients::context::{CommandContext, Unidentified},
     close::CloseReason,
     commands::{
+        archives::handle_archives,
         channel::{handle_join, handle_part, handle_topic},
         channel_info::handle_channelinfo,
         channel_service::handle_chanserv,
@@ -88,6 +89,7 @@ static COMMANDS: &[CommandInfo] = &[
         .requires(Feature::Preferences)
         .handler(|cx, line, _| handle_accept(cx, line)),
     command("ADMIN", "").handler(|cx, line, _| handle_server_query(cx, line, send_admin)),
+    command("ARCHIVES", "<channel> | [<offset> [<filter>]]").handler(|cx, line, _| handle_archives(cx, line)),
     command("AUTHENTICATE", "PLAIN|SCRAM-SHA-256|EXTERNAL|OAUTHBEARER|*|<response>")
         .required_params(1)
         .unregistered_handler(|cx, line, components| components.sign_ins.handle_authenticate(cx, line))
@@ -108,7 +110,7 @@ static COMMANDS: &[CommandInfo] = &[
         .required_params(1)
         .sent_per_channel()
         .handler(|cx, line, _| handle_channelinfo(cx, line)),
-    command("CHANSERV", "REGISTER|KEEP|OP|VOICE|ACCESS|INFO|TRANSFER|DROP <channel> [<parameter>] | LIST")
+    command("CHANSERV", "REGISTER|KEEP|OP|VOICE|ACCESS|INFO|TRANSFER|ARCHIVE|REOPEN|DROP <channel> [<parameter>] | LIST | ARCHIVED [<filter>]")
         .retryable_handler(|cx, line, _| handle_chanserv(cx, &line.params.join(" "))),
     command("CHATHISTORY", "BEFORE|AFTER|LATEST|AROUND|BETWEEN|TARGETS <target> <from> [<to>] <limit>")
         .sent_per_channel()

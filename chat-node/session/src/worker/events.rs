@@ -16,6 +16,7 @@ use crate::{
     commands::feature_tokens::{FeatureTokens, broadcast_feature_tokens},
     delivery::{
         Applied,
+        archives::{on_channel_archived, on_channel_reopened},
         channels::{announce_configured_topics, on_registration_changed},
         erasures::announce_erasure,
         preferences::{broadcast_read_marker, confirm_push_command, notify_preference_change},
@@ -118,6 +119,12 @@ impl Worker {
             }
             EventKind::RegistrationChanged { channel } => {
                 on_registration_changed(&self.room, &mut self.clients, *channel, proposal, requester);
+            }
+            EventKind::ChannelArchived { channel, .. } => {
+                on_channel_archived(&self.room, &mut self.clients, applied, *channel);
+            }
+            EventKind::ChannelReopened { channel, .. } => {
+                on_channel_reopened(&self.room, &mut self.clients, applied, *channel);
             }
             EventKind::Settings { topics, .. } => {
                 announce_configured_topics(&self.room, &mut self.clients, shard, proposal, event, topics);

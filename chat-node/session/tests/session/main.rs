@@ -1,6 +1,7 @@
 //! Tests of the session layer. They run in an in-memory room without sockets or disk I/O, which `harness/`
 //! provides.
 
+mod archives;
 mod backlog;
 mod broadcasts;
 mod harness;

@@ -66,7 +66,7 @@ impl Absences {
         }
     }
 
-    /// Removes all entries for a deleted channel.
+    /// Removes all entries for a deleted or archived channel.
     pub(super) fn remove_channel(&mut self, channel: ChannelId) {
         self.channels.remove_through(channel, u64::MAX);
         self.ranks.retain(|(_, of, _), _| *of != channel);
@@ -138,6 +138,20 @@ impl ChannelShard {
                 self.release_oldest_empty_channel();
             }
         }
+    }
+
+    /// Saves a rank that the user with this `nick!user@host` and account gets by joining within the resume window.
+    pub(super) fn save_rank_for_rejoin(
+        &mut self,
+        channel: ChannelId,
+        prefix: &str,
+        account: Option<AccountNumber>,
+        rank: MemberRank,
+    ) {
+        let until_ms = self.expiry_time_ms().saturating_add(self.settings().resume_window_ms);
+        let latest_ordinary_ms = self.latest_ordinary_deadline_ms();
+        self.absences.ranks.insert((until_ms, channel, member_key(prefix, account)), rank);
+        self.absences.limit_ranks(|deadline_ms| deadline_ms <= latest_ordinary_ms);
     }
 
     /// Retains every temporary channel for the deletion grace period. Called when the shard is restored.

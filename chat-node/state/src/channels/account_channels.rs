@@ -65,6 +65,10 @@ pub(super) struct JoinExemptions {
     pub(super) key: bool,
 }
 
+impl JoinExemptions {
+    pub(super) const ALL: Self = Self { invite_only: true, key: true };
+}
+
 fn channel_name_key(name: &str) -> SharedText {
     SharedText::new(&folded(name))
 }

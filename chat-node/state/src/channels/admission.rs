@@ -277,6 +277,7 @@ impl ChannelShard {
             |entry: &ListEntry| is_account_mask_from_period(entry, &ended.name, Some(ended.name_period));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {
             self.remove_invitation(channel, PersonId::Account(account));
+            self.remove_account_from_archive(channel, account);
             for kind in [ListKind::Exception, ListKind::Invitation] {
                 if self.channel(channel).is_some_and(|found| found.list(kind).iter().any(names_account)) {
                     self.channel_mut(channel).list_mut(kind).retain(|entry| !names_account(entry));

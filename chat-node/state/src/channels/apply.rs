@@ -186,6 +186,7 @@ impl ChannelShard {
             ChannelCommand::AsServerOperator(command) => (&**command, Authority::ServerOperator),
             command => (command, Authority::Member),
         };
+        self.reject_change_of_archive(command)?;
         match command {
             ChannelCommand::Join { .. } | ChannelCommand::JoinWithIdentity { .. } => {
                 self.join((user, directory_position), command, None, authority)
@@ -202,7 +203,20 @@ impl ChannelShard {
             ChannelCommand::Message { target, message } => {
                 self.apply_message(origin, directory_position, target, message)
             }
-            ChannelCommand::Redact { .. } => self.redact(origin, command, authority),
+            ChannelCommand::Redact { .. } => self.redact(origin, command, None, authority),
+            ChannelCommand::RedactAsAccount { account, redact } => {
+                self.redact(origin, redact, Some(account), authority)
+            }
+            ChannelCommand::Archive { channel, account, prefix } => self.archive_channel(
+                (user, directory_position),
+                *channel,
+                account.as_ref(),
+                prefix,
+                authority,
+            ),
+            ChannelCommand::Reopen { channel, account, prefix } => {
+                self.reopen_channel(user, *channel, account.as_ref(), prefix, authority)
+            }
             ChannelCommand::Topic { channel, topic, prefix } => {
                 self.apply_topic(user, *channel, topic, prefix, authority)
             }
@@ -415,6 +429,12 @@ impl ChannelShard {
             EventKind::Message { target: Target::User { user }, .. } => {
                 self.record_evicted_for_user(event.actor, at);
                 self.record_evicted_for_user(Some(*user), at);
+            }
+            EventKind::ChannelArchived { channel, members, .. } => {
+                self.record_evicted_in_channel(*channel, at);
+                for (user, _) in members {
+                    self.record_evicted_for_user(Some(*user), at);
+                }
             }
             EventKind::Forgotten { channels, .. } => {
                 for channel in channels {

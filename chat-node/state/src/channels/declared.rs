@@ -36,7 +36,7 @@ pub(super) struct UndeclaredChannel {
 
 impl ChannelShard {
     /// Applies the channel list in the room's settings: creates or updates the listed channels, and schedules
-    /// the deletion of channels that were removed from the list.
+    /// the deletion of channels that were removed from the list. A listed channel that is archived is reopened.
     pub(super) fn sync_declared_channels(&mut self) -> EventKind {
         let settings = Arc::clone(&self.state.common.settings);
         let limits = settings.limits;
@@ -56,6 +56,7 @@ impl ChannelShard {
                 created += 1;
                 self.create_channel(name, folded, created)
             });
+            self.restore_from_archive(id);
             if let Some(undeclared) = self.undeclared.remove(&id) {
                 self.channel_mut(id).declared_topic = Some(undeclared.topic);
             }

@@ -118,6 +118,7 @@ impl ChannelShard {
             }
         }
         self.unlink_departed_user(user, prefix);
+        self.remove_guest_from_archives(user, None);
         self.state.participants.remove(&user);
         self.identities.remove(&user);
         self.state.last_evicted_for_user.remove(&user);

@@ -44,6 +44,7 @@ impl ChannelShard {
         }
         let mut exemptions = JoinExemptions::default();
         if let Some(channel) = found.and_then(|id| self.channel(id)) {
+            self.reject_archived(channel.id)?;
             if channel.member(user).is_some() {
                 return Err(Refusal::AlreadyJoined);
             }

@@ -56,6 +56,7 @@ impl ChannelShard {
         let mut restricts_broadcasts = false;
         let (name, is_ranked) = match target {
             Target::Channel { channel, .. } => {
+                self.reject_archived(*channel)?;
                 let channel = self.require_channel(*channel)?;
                 channel.check_can_speak(origin.user, &self.sender_mask_subject(origin.user, message))?;
                 if is_statusmsg(target) {

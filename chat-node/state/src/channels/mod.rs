@@ -5,7 +5,7 @@
 //!
 //! - Channels: state and permission checks (`channel.rs`), `members.rs`, `membership.rs`, join restrictions
 //!   (`admission.rs`), `modes.rs`, `flood_limits.rs`, channels declared in the settings (`declared.rs`),
-//!   `registrations.rs`, members who lost their connection (`absences.rs`), and ranks that depend on the
+//!   `registrations.rs`, `archives.rs`, members who lost their connection (`absences.rs`), and ranks that depend on the
 //!   identity provider (`provider_ranks.rs`).
 //! - Accounts: the account of each user (`user_accounts.rs`), and the channels of each account
 //!   (`account_channels.rs`).
@@ -16,6 +16,7 @@ mod absences;
 mod account_channels;
 mod admission;
 mod apply;
+mod archives;
 mod channel;
 mod declared;
 mod departed_users;
@@ -49,6 +50,7 @@ use self::{
     absences::Absences,
     account_channels::{AccountChannels, AccountsByChannel},
     admission::AdmissionStates,
+    archives::{Archives, ArchivesByGuest},
     channel::Authority,
     declared::UndeclaredChannels,
     flood_limits::FloodLimits,
@@ -59,6 +61,7 @@ use self::{
     user_accounts::UserAccounts,
 };
 pub use self::{
+    archives::{Archive, ArchiveReader, MAX_ARCHIVED_CHANNELS},
     channel::{Channel, LARGE_CHANNEL_THRESHOLD, ListEntry, Member, Topic},
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
     direct_message_copies::CopyCursor,
@@ -72,6 +75,7 @@ pub use self::{
 use crate::{
     command::{FloodLimit, Identity},
     common::CommonState,
+    event::EventKind,
     ids::{ChannelId, Index, Lineage, PersonId, Position, ShardId, UserId},
     replay_buffer::ReplayBuffer,
     shared_map::SharedMap,
@@ -134,6 +138,10 @@ pub struct ChannelShard {
     /// Used and included in snapshots once the feature level supports `Feature::SeparatePresenceGaps`. Before that,
     /// `State::last_evicted_in_channel` also covers these events.
     last_evicted_presence: SharedMap<ChannelId, Position>,
+    /// The archived channels. Each is also in `registrations` and `kept_channels`.
+    ///
+    /// Included in snapshots once the feature level supports `Feature::ArchivedChannels`.
+    archives: Archives,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -170,6 +178,7 @@ struct Indexes {
     /// Channel IDs by case-folded channel name.
     channels_by_name: BTreeMap<String, ChannelId>,
     accounts_by_channel: AccountsByChannel,
+    archives_by_guest: ArchivesByGuest,
     /// The direct conversations of each account or guest, except those whose summaries are packed.
     direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
     /// The users who have left the room and were removed from this shard, in order of departure. The position
@@ -208,6 +217,7 @@ impl ChannelShard {
             kept_channels: BTreeSet::new(),
             hooks: Hooks::new(),
             last_evicted_presence: SharedMap::default(),
+            archives: Archives::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             history: History::Legacy(LegacyHistory::default()),
             tail: Tail::default(),
@@ -261,6 +271,18 @@ impl ChannelShard {
     /// `None` once that event has been evicted from the replay buffer.
     pub(crate) fn departed_member(&self, position: Position) -> Option<&Member> {
         self.state.departed_members.get(&position)
+    }
+
+    /// Like [`Self::departed_member`], for an event that may also be the archiving of a channel, which removes many
+    /// members at once.
+    pub(crate) fn departed_membership(&self, position: Position, user: UserId) -> Option<&Member> {
+        match &self.replay_buffer.get(position)?.kind {
+            EventKind::ChannelArchived { members, .. } => {
+                let index = members.binary_search_by_key(&user, |(member, _)| *member).ok()?;
+                Some(&members[index].1)
+            }
+            _ => self.departed_member(position),
+        }
     }
 
     /// Returns whether the PART or KICK at `position` removed a member without a rank from an auditorium.

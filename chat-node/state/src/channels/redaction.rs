@@ -10,7 +10,7 @@ use crate::{
         Authority, ChannelShard,
         history::{ConversationKey, History},
     },
-    command::{ChannelCommand, MemberRank, Message, MessageKind, Target},
+    command::{ActingAccount, ChannelCommand, MemberRank, Message, MessageKind, Target},
     entry::Origin,
     event::EventKind,
     outcome::Refusal,
@@ -21,6 +21,7 @@ impl ChannelShard {
         &mut self,
         Origin { user, session, .. }: Origin,
         command: &ChannelCommand,
+        account: Option<&ActingAccount>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let ChannelCommand::Redact { original, is_own, target, message } = command else {
@@ -31,6 +32,20 @@ impl ChannelShard {
         }
         let (key, stamp) = **original;
         let (name, may_write, rate_limited_channel) = match (target, key) {
+            (Target::Channel { channel, min_rank: None }, ConversationKey::Channel(of))
+                if *channel == of && self.is_archived(of) =>
+            {
+                let channel = self.require_channel(of)?;
+                if !is_own {
+                    self.require_effective_rank(
+                        channel,
+                        (user, account),
+                        MemberRank::HalfOperator,
+                        authority,
+                    )?;
+                }
+                (Arc::clone(&channel.name), false, None)
+            }
             (Target::Channel { channel, min_rank: None }, ConversationKey::Channel(of)) if *channel == of => {
                 let channel = self.require_channel(of)?;
                 if !is_own {

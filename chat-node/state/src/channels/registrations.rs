@@ -17,7 +17,7 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of registered channels per shard.
+/// Maximum number of registered channels per shard, not counting archived channels.
 pub const MAX_REGISTERED_CHANNELS: usize = 10_000;
 
 /// The ChanServ registrations of a shard's channels. They are stored only if the shard's feature level
@@ -62,6 +62,11 @@ impl ChannelShard {
         self.registrations.iter().map(|(channel, registration)| (*channel, &**registration))
     }
 
+    /// Returns whether the shard has [`MAX_REGISTERED_CHANNELS`] registered channels that are not archived.
+    pub fn is_at_registration_limit(&self) -> bool {
+        self.registrations.len().saturating_sub(self.archives.len()) >= MAX_REGISTERED_CHANNELS
+    }
+
     /// Returns whether the channel has a registration that outlives the founder's account.
     pub fn is_kept(&self, channel: ChannelId) -> bool {
         self.kept_channels.contains(&channel)
@@ -93,9 +98,19 @@ impl ChannelShard {
         if found.declared_topic.is_some() || self.registrations.contains_key(&channel) {
             return Err(Refusal::NoChange);
         }
-        if self.registrations.len() >= MAX_REGISTERED_CHANNELS {
+        if self.is_at_registration_limit() {
             return Err(Refusal::ListFull);
         }
+        self.insert_registration(channel, founder, founder_seen);
+        Ok(EventKind::RegistrationChanged { channel })
+    }
+
+    pub(super) fn insert_registration(
+        &mut self,
+        channel: ChannelId,
+        founder: &AccountId,
+        founder_seen: Position,
+    ) {
         let registration = Registration {
             founder: founder.clone(),
             registered_at_ms: self.time_ms(),
@@ -103,7 +118,6 @@ impl ChannelShard {
             access: BTreeMap::new(),
         };
         self.registrations.insert(channel, Arc::new(registration));
-        Ok(EventKind::RegistrationChanged { channel })
     }
 
     /// Marks a channel as kept, and registers it first if necessary.
@@ -133,7 +147,7 @@ impl ChannelShard {
         founder: &AccountId,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        if self.registrations.len() >= MAX_REGISTERED_CHANNELS {
+        if self.is_at_registration_limit() {
             return Err(Refusal::ListFull);
         }
         let joined = self.join((user, directory_position), join, Some(entrant), authority)?;
@@ -206,6 +220,10 @@ impl ChannelShard {
     fn remove_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
         self.registrations.remove(&channel).ok_or(Refusal::NoChange)?;
         self.kept_channels.remove(&channel);
+        if self.remove_archive(channel).is_some() {
+            // A channel that was once declared would otherwise stay, and be open again until its grace period ends.
+            self.undeclared.remove(&channel);
+        }
         self.remove_channel_if_unused(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }

@@ -18,6 +18,7 @@ use crate::{
         Absences, ChannelShard, Identities, Indexes, Registrations, State,
         account_channels::{AccountChannels, index_accounts_by_channel},
         admission::AdmissionStates,
+        archives::{Archives, index_archives_by_guest},
         declared::UndeclaredChannels,
         flood_limits::FloodLimits,
         history::{ConversationKey, History, Record, Retention, Summaries, Tail},
@@ -53,6 +54,7 @@ pub struct Snapshot {
     kept_channels: BTreeSet<ChannelId>,
     hooks: Hooks,
     last_evicted_presence: SharedMap<ChannelId, Position>,
+    archives: Archives,
     replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -172,6 +174,9 @@ impl Snapshot {
         if self.level().supports(Feature::SeparatePresenceGaps) {
             encode_extension(&mut bytes, &self.last_evicted_presence);
         }
+        if self.level().supports(Feature::ArchivedChannels) {
+            encode_extension(&mut bytes, &self.archives);
+        }
         bytes
     }
 
@@ -232,6 +237,7 @@ impl ChannelShard {
             kept_channels: self.kept_channels.clone(),
             hooks: self.hooks.clone(),
             last_evicted_presence: self.last_evicted_presence.clone(),
+            archives: self.archives.clone(),
             replay_buffer: self.replay_buffer.clone(),
             history: match &self.history {
                 History::Summarized(summaries) => History::Summarized(summaries.without_indexes()),
@@ -294,8 +300,9 @@ impl ChannelShard {
         state.common.user_changes = decode_extension(level.supports(Feature::Provenance), &mut added)?;
         let last_evicted_presence =
             decode_extension(level.supports(Feature::SeparatePresenceGaps), &mut added)?;
+        let archives = decode_extension(level.supports(Feature::ArchivedChannels), &mut added)?;
         let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
-        let indexes = Indexes::build(&state, &history, &account_channels);
+        let indexes = Indexes::build(&state, &history, &account_channels, &archives);
         if indexes.channels_by_name.len() != state.channels.len() {
             return Err(RestoreError::Inconsistent("two channels have the same name"));
         }
@@ -313,6 +320,7 @@ impl ChannelShard {
             kept_channels,
             hooks,
             last_evicted_presence,
+            archives,
             replay_buffer,
             history,
             tail,
@@ -322,7 +330,12 @@ impl ChannelShard {
 }
 
 impl Indexes {
-    fn build(state: &State, history: &History, account_channels: &AccountChannels) -> Self {
+    fn build(
+        state: &State,
+        history: &History,
+        account_channels: &AccountChannels,
+        archives: &Archives,
+    ) -> Self {
         let mut derived = Self {
             channels_by_name: state
                 .channels
@@ -330,6 +343,7 @@ impl Indexes {
                 .map(|(id, channel)| (folded(&channel.name), *id))
                 .collect(),
             accounts_by_channel: index_accounts_by_channel(account_channels),
+            archives_by_guest: index_archives_by_guest(archives),
             departed_users_by_position: state
                 .forgotten
                 .iter()

@@ -114,6 +114,7 @@ impl ChannelShard {
             return Err(Refusal::NoChange);
         }
         self.user_accounts.accounts.insert(user, account);
+        self.remove_guest_from_archives(user, Some(account));
         for channel in self.channels_of(user).collect::<Vec<_>>() {
             self.copy_membership_to_account(account, user, channel);
         }

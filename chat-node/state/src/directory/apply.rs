@@ -219,6 +219,12 @@ impl Directory {
             DirectoryCommand::SetPreference { preference, is_set } => {
                 self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
             }
+            DirectoryCommand::ForgetChannelSettings { names } => {
+                let user = self.requesting_user(proposal)?;
+                self.remove_read_markers(user, names);
+                self.remove_notification_levels(user, names);
+                Ok((Some(user), EventKind::PreferencesChanged))
+            }
             DirectoryCommand::File(command) => {
                 self.files.apply(command, self.state.common.time_ms).map(|()| (None, EventKind::Noted))
             }

@@ -61,6 +61,7 @@ pub use self::{
     mailboxes::is_mailbox_prefix,
     managed_accounts::PendingAccountDeletion,
     push::{MAX_PUSH_SUBSCRIPTIONS, PushSubscription},
+    read_markers::MAX_MARKERS_PER_OWNER,
     server_bans::{ServerBan, ServerBans},
     snapshot::Snapshot,
     tolerance::Tolerance,

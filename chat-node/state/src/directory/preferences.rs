@@ -137,6 +137,18 @@ impl Directory {
         } else {
             return Err(Refusal::ListFull);
         }
+        self.replace_preferences(user, all);
+        Ok((Some(user), EventKind::PreferencesChanged))
+    }
+
+    /// Resets the user's notification level for each of the case-folded `conversations`.
+    pub(super) fn remove_notification_levels(&mut self, user: UserId, conversations: &BTreeSet<String>) {
+        let mut all = self.preferences(user).cloned().unwrap_or_default();
+        all.retain(|preference| preference.conversation().is_none_or(|name| !conversations.contains(name)));
+        self.replace_preferences(user, all);
+    }
+
+    fn replace_preferences(&mut self, user: UserId, all: BTreeSet<Preference>) {
         self.preferences.remove(&PersonId::Guest(user));
         let person = self.person_of(user);
         if all.is_empty() {
@@ -144,7 +156,6 @@ impl Directory {
         } else {
             self.preferences.insert(person, all.into());
         }
-        Ok((Some(user), EventKind::PreferencesChanged))
     }
 
     /// Removes the preferences that a quitting user set as a guest. If the user is signed in to an account

@@ -1,6 +1,9 @@
 //! Read markers (IRCv3 `draft/read-marker`), which record how far a user has read each conversation.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use chat_features::Feature;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -16,7 +19,7 @@ use crate::{
 };
 
 /// Maximum number of read markers per account or guest. The oldest markers are dropped first.
-const MAX_MARKERS_PER_OWNER: usize = 500;
+pub const MAX_MARKERS_PER_OWNER: usize = 500;
 
 /// The owner of a set of read markers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -127,6 +130,20 @@ impl Directory {
     pub fn read_marker_of_account(&self, account: &str, target: &str) -> Option<u64> {
         let owner = MarkerOwner::Account(self.accounts.shared_name(&folded(account)));
         self.accounts.read_markers.0.get(&owner)?.get(&folded(target))
+    }
+
+    /// Returns the case-folded names of the conversations for which `user` has a read marker.
+    pub fn read_marker_targets(&self, user: UserId) -> impl Iterator<Item = &str> {
+        let markers = self.accounts.read_markers.0.get(&self.reader(user));
+        markers.into_iter().flat_map(Markers::iter).map(|(target, _)| target)
+    }
+
+    pub(super) fn remove_read_markers(&mut self, user: UserId, targets: &BTreeSet<String>) {
+        let reader = self.reader(user);
+        if let Some(markers) = self.accounts.read_markers.0.get_mut(&reader) {
+            let remaining = markers.iter().filter(|(target, _)| !targets.contains(*target)).collect();
+            *markers = Markers::pack(&remaining);
+        }
     }
 
     pub(super) fn mark_read(&mut self, user: UserId, target: &str, at_ms: u64) -> Result<Effect, Refusal> {

@@ -255,6 +255,9 @@ fn membership_changes(event: &Event) -> Vec<(UserId, ChannelId, bool)> {
         (EventKind::Joined { channel, .. }, Some(actor)) => vec![(actor, *channel, true)],
         (EventKind::Parted { channel, .. }, Some(actor)) => vec![(actor, *channel, false)],
         (EventKind::Kicked { channel, target, .. }, _) => vec![(*target, *channel, false)],
+        (EventKind::ChannelArchived { channel, members, .. }, _) => {
+            members.iter().map(|(user, _)| (*user, *channel, false)).collect()
+        }
         (EventKind::Forgotten { user, channels }, _) => {
             channels.iter().map(|channel| (*user, *channel, false)).collect()
         }
@@ -363,7 +366,7 @@ impl<'a> ReplayState<'a> {
                 if who == self.user {
                     if is_join {
                         self.membership.remove(&channel);
-                    } else if let Some(member) = shard.departed_member(event.position) {
+                    } else if let Some(member) = shard.departed_membership(event.position, who) {
                         self.membership.insert(channel, ReplayMember(*member));
                     }
                 } else if changed_users.contains(&who) {
@@ -577,6 +580,7 @@ impl<'a> ReplayState<'a> {
             }
             EventKind::Parted { channel, .. } if own => self.membership.remove(channel).is_some(),
             EventKind::Parted { channel, .. } => self.sees_presence_in(*channel),
+            EventKind::ChannelArchived { channel, .. } => self.membership.remove(channel).is_some(),
             EventKind::Kicked { channel, target, .. } if *target == self.user => {
                 self.membership.remove(channel).is_some()
             }
@@ -679,7 +683,7 @@ impl<'a> ReplayState<'a> {
         });
         let member = match next_change {
             Some(change) if change.is_join => None,
-            Some(change) => shard.departed_member(change.position),
+            Some(change) => shard.departed_membership(change.position, self.user),
             None => shard.channel(channel).and_then(|channel| channel.member(self.user)),
         };
         member.is_some_and(|member| member.joined <= at)
@@ -708,6 +712,7 @@ impl ShardReplayState<'_> {
         let left = || {
             self.events.iter().find_map(|found| match &found.event.kind {
                 EventKind::Parted { channel: left, name, .. }
+                | EventKind::ChannelArchived { channel: left, name, .. }
                 | EventKind::Kicked { channel: left, name, .. } => (*left == channel).then_some(name),
                 _ => None,
             })

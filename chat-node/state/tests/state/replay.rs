@@ -52,9 +52,9 @@ impl Observer {
 
     fn sees_channel(&mut self, before: &ChannelShard, after: &ChannelShard, event: &std::sync::Arc<Event>) {
         let viewers = match &event.kind {
-            EventKind::Parted { channel, .. } | EventKind::Kicked { channel, .. } => {
-                Self::members(before, *channel)
-            }
+            EventKind::Parted { channel, .. }
+            | EventKind::Kicked { channel, .. }
+            | EventKind::ChannelArchived { channel, .. } => Self::members(before, *channel),
             EventKind::Joined { channel, .. }
             | EventKind::TopicChanged { channel, .. }
             | EventKind::ModeChanged { channel, .. } => Self::members(after, *channel),
@@ -237,6 +237,10 @@ proptest! {
                         missing_direct.insert(*shard);
                     }
                     EventKind::Kicked { channel, target, .. } if *target == user => {
+                        missing_in.remove(channel);
+                        missing_direct.insert(*shard);
+                    }
+                    EventKind::ChannelArchived { channel, .. } => {
                         missing_in.remove(channel);
                         missing_direct.insert(*shard);
                     }

@@ -19,6 +19,7 @@ fn config_key(name: &str) -> Option<(&'static str, &'static str)> {
         "resume-window" => ("", "resumeWindow"),
         "history-messages" => ("chat.history", "maxMessages"),
         "channels-per-user" => ("chat.limits", "channelsPerUser"),
+        "registered-channels" => ("chat.limits", "registeredChannelsPerAccount"),
         "list-entries" => ("chat.limits", "listEntries"),
         "topic-length" => ("chat.limits", "topicLength"),
         "kick-length" => ("chat.limits", "kickLength"),

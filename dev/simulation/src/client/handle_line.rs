@@ -56,8 +56,10 @@ impl Client {
                 }
             }
             "353" => {
-                let names =
-                    line.last_param().split(' ').map(|name| name.trim_start_matches(['@', '+']).to_owned());
+                let names = line
+                    .last_param()
+                    .split(' ')
+                    .map(|name| name.trim_start_matches(['~', '@', '+']).to_owned());
                 if let Some(channel) = self.view.channel(line.param(2)) {
                     channel.partial_names.extend(names.filter(|name| !name.is_empty()));
                 }
@@ -90,6 +92,9 @@ impl Client {
                     reference,
                     &describe_event("TOPIC", "server", line.param(0), line.last_param()),
                 )?;
+            } else if line.command == "MODE" && line.param(0).starts_with('#') {
+                self.record_position(line)?;
+                self.record_event(line, reference, &describe_event("MODE", "server", line.param(0), ""))?;
             }
             return Ok(());
         };

@@ -5,6 +5,8 @@ use crate::env::Env;
 
 pub(crate) const CHANNELS: &[&str] = &["#a", "#Bee", "#c", "#lounge"];
 const FLOODED_CHANNEL: &str = "#lounge";
+/// The only channel that clients archive. Archiving makes a channel kept, and the other channels must stay temporary.
+const ARCHIVED_CHANNEL: &str = "#c";
 /// Maximum number of unacknowledged messages per client.
 const MAX_PENDING_MESSAGES: usize = 24;
 /// Maximum length of an IRC line in bytes, excluding tags and the line ending.
@@ -107,6 +109,10 @@ impl Client {
             0 | 1 if member != self.view.nick => {
                 let reason = self.next_unique_text();
                 format!("KICK {channel} {member} :{reason}")
+            }
+            2 if self.has_account && channel == ARCHIVED_CHANNEL => {
+                self.send_line(&format!("CHANSERV ARCHIVE {channel}"));
+                format!("CHANSERV REOPEN {channel}")
             }
             2 => format!("MODE {channel} +o {member}"),
             3 => format!("MODE {channel} {}v {member}", env.rng.pick(&["+", "-"])),

@@ -165,6 +165,11 @@ impl HistoryModel {
         let added_bytes = history.add_message(shard, event)?;
         let mut is_shedding = false;
         match command {
+            Command::Channel(ChannelCommand::RedactAsAccount { redact, .. }) => {
+                if let ChannelCommand::Redact { original, .. } = &**redact {
+                    history.redacted.insert(original.1.at);
+                }
+            }
             Command::Channel(ChannelCommand::Erase { users }) => {
                 history.erased_at.extend(users.iter().map(|user| (PersonId::Guest(*user), event.position)));
             }

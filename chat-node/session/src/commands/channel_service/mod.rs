@@ -1,7 +1,8 @@
 //! Parses `ChanServ` commands, and proposes their changes to the log.
 //!
-//! `registration.rs` and `ranks.rs` contain the handlers.
+//! `registration.rs`, `ranks.rs` and `archiving.rs` contain the handlers.
 
+pub(crate) mod archiving;
 pub(crate) mod ranks;
 pub(crate) mod registration;
 
@@ -14,7 +15,9 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     commands::{
+        archives::archived_message,
         channel_service::{
+            archiving::{archive_channel, list_archived_channels, reopen_channel},
             ranks::{change_access, list_access, parse_rank, promote_member},
             registration::{
                 describe_registration, keep_channel, list_own_channels, register_channel, transfer_channel,
@@ -39,7 +42,10 @@ const HELP: &[&str] = &[
     "LIST: shows the channels that you have registered",
     "INFO <channel>: shows who registered it",
     "TRANSFER <channel> <account>: makes another account its founder",
-    "DROP <channel>: ends its registration, so its history is deleted as soon as it is empty",
+    "ARCHIVE <channel>: makes it read-only and removes everybody from it; its history stays readable",
+    "REOPEN <channel>: makes an archived channel writable again",
+    "ARCHIVED [<words>]: lists archived channels; read one with /quote CHATHISTORY LATEST <channel> * 100",
+    "DROP <channel>: ends its registration, so its history is deleted as soon as it is empty, or at once if it is archived",
 ];
 
 /// The target channel of a ChanServ command, and the account of the user who sent it.
@@ -57,6 +63,10 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
         list_own_channels(cx);
         return LineOutcome::Done;
     }
+    if command == "ARCHIVED" {
+        list_archived_channels(cx, &words[1..].join(" "));
+        return LineOutcome::Done;
+    }
     let Some(name) = words.get(1).filter(|_| command != "HELP") else {
         for line in HELP {
             cx.notice_from(Service::ChanServ, line);
@@ -69,11 +79,16 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
         return LineOutcome::Done;
     }
     let account = cx.room.replicas.directory().account_of(cx.identity.user).map(Account::id);
-    // A founder can manage a secret channel without joining it.
+    // A founder can manage a secret channel without joining it, and an account in its access list can archive it.
+    let may_archive = |channel: &ChannelRef| {
+        command == "ARCHIVE"
+            && cx.room.rank_of_account(cx.identity.user, channel) >= Some(MemberRank::Operator)
+    };
     let is_founder = |channel: &ChannelRef| {
         find_registration(cx.room, channel).is_ok_and(|found| Some(&found.founder) == account.as_ref())
     };
-    let own_channel = cx.room.replicas.channel(name).filter(is_founder);
+    let own_channel =
+        cx.room.replicas.channel(name).filter(|channel| is_founder(channel) || may_archive(channel));
     let Some(channel) = own_channel.or_else(|| require_channel(cx, name)) else {
         return LineOutcome::Done;
     };
@@ -82,6 +97,13 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
     }
     let context = ChanServContext { channel: &channel, account };
     let result = match (&*command, &words[2..]) {
+        ("REGISTER" | "KEEP" | "OP" | "HALFOP" | "VOICE", _) | ("ACCESS", [_, _, ..])
+            if cx.room.replicas.is_archived(channel.id) =>
+        {
+            Err(archived_message(&channel.name))
+        }
+        ("ARCHIVE", _) => archive_channel(cx, &context),
+        ("REOPEN" | "UNARCHIVE", _) => reopen_channel(cx, &context),
         ("REGISTER", _) => register_channel(cx, &context),
         ("KEEP", _) => keep_channel(cx, &context),
         ("TRANSFER", [account]) => transfer_channel(cx, &context, account),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chat_features::Feature;
 use chat_protocol::UnixMillis;
 use chat_state::{
     channels::MAX_REGISTERED_CHANNELS,
@@ -12,6 +13,7 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     commands::{
+        archives::archived_message,
         channel_service::{ChanServContext, change_registration, find_registration, require_founder},
         long_reply::WorkBudget,
     },
@@ -19,9 +21,6 @@ use crate::{
     room::{RoomView, replicas::ChannelRef},
     service::Service,
 };
-
-/// Maximum number of channels that an account can register.
-const MAX_CHANNELS_PER_ACCOUNT: usize = 50;
 
 pub(super) fn register_channel(
     cx: &mut CommandContext<'_>,
@@ -55,15 +54,16 @@ pub(super) fn transfer_channel(
     let recipient = cx.room.replicas.directory().account(account);
     let recipient = recipient.filter(|_| !cx.room.is_guest_account(account));
     let to = recipient.ok_or_else(|| format!("There is no account {account}."))?.id();
+    let is_archived = cx.room.replicas.is_archived(*channel);
+    if is_archived && !cx.room.is_server_operator(cx.identity.user) {
+        return Err(archived_message(name));
+    }
     // Without this rule, any user could fill another account's limit with unwanted channels.
     if !cx.room.is_server_operator(cx.identity.user) && !cx.room.is_account_in_channel(account, *channel) {
         return Err(format!("{} must be in {name} to become its founder.", to.name));
     }
-    if is_at_channel_limit(cx, &to) {
-        return Err(format!(
-            "{} has registered {MAX_CHANNELS_PER_ACCOUNT} channels, and must transfer or drop one first.",
-            to.name
-        ));
+    if !is_archived {
+        require_founder_capacity(cx, &to)?;
     }
     let done = format!("{} is now the founder of {name}.", to.name);
     change_registration(cx, context, ChannelCommand::Transfer { channel: *channel, by, to }, done);
@@ -75,10 +75,12 @@ pub(super) fn unregister_channel(
     context: &ChanServContext<'_>,
 ) -> Result<(), String> {
     let by = require_founder(cx, context)?;
-    let done = format!(
-        "{} is not registered any more. Its history is deleted as soon as it is empty.",
-        context.channel.name
-    );
+    let name = &context.channel.name;
+    let done = if cx.room.replicas.is_archived(context.channel.id) {
+        format!("{name} is deleted, with its history.")
+    } else {
+        format!("{name} is not registered any more. Its history is deleted as soon as it is empty.")
+    };
     change_registration(cx, context, ChannelCommand::Unregister { channel: context.channel.id, by }, done);
     Ok(())
 }
@@ -86,8 +88,8 @@ pub(super) fn unregister_channel(
 pub(super) fn list_own_channels(cx: &mut CommandContext<'_>) {
     let account = cx.room.replicas.directory().account_of(cx.identity.user).map(Account::id);
     let names = account.map(|account| founded_channels(cx, &account)).unwrap_or_default();
-    let summary =
-        format!("You have registered {} of at most {MAX_CHANNELS_PER_ACCOUNT} channels.", names.len());
+    let limit = cx.room.config.registered_channels_per_account;
+    let summary = format!("You have registered {} of at most {limit} channels.", names.len());
     cx.notice_from(Service::ChanServ, &summary);
     for name in names {
         cx.notice_from(Service::ChanServ, &name);
@@ -132,34 +134,53 @@ pub(crate) fn charge_registration(
     founder: &AccountId,
     name: &str,
 ) -> Result<(), String> {
-    if is_at_channel_limit(cx, founder) {
-        return Err(format!(
-            "An account can register {MAX_CHANNELS_PER_ACCOUNT} channels. Transfer or drop one first. \
-             A dropped channel loses its history as soon as it is empty. \
-             /msg ChanServ LIST shows yours."
-        ));
+    require_founder_capacity(cx, founder)?;
+    require_shard_capacity(cx.room, name)?;
+    cx.charge_storage_quota(StoredItem::ChannelRegistration)
+}
+
+/// Returns an error message for the user if `founder` cannot have another open registered channel.
+pub(super) fn require_founder_capacity(
+    cx: &mut CommandContext<'_>,
+    founder: &AccountId,
+) -> Result<(), String> {
+    let limit = cx.room.config.registered_channels_per_account;
+    let count = founded_channels(cx, founder).len();
+    if count < usize::from(limit) {
+        return Ok(());
     }
-    let replicas = &cx.room.replicas;
-    if replicas.shard(replicas.shard_of(name)).registrations().len() >= MAX_REGISTERED_CHANNELS {
+    let remedy = if cx.room.replicas.supports(Feature::ArchivedChannels) {
+        "Archive one that is no longer needed (/msg ChanServ ARCHIVE <channel>)"
+    } else {
+        "Transfer one (/msg ChanServ TRANSFER <channel> <account>)"
+    };
+    Err(format!(
+        "An account can register {limit} channels, and {} has {count}. {remedy}, or ask an administrator to raise \
+         chat.limits.registeredChannelsPerAccount.",
+        founder.name
+    ))
+}
+
+/// Returns an error message for the user if the shard of the channel `name` cannot have another open registered channel.
+pub(super) fn require_shard_capacity(room: &RoomView, name: &str) -> Result<(), String> {
+    if room.replicas.shard(room.replicas.shard_of(name)).is_at_registration_limit() {
         return Err(format!(
             "The shard that stores {name} has reached its limit of {MAX_REGISTERED_CHANNELS} registered channels."
         ));
     }
-    cx.charge_storage_quota(StoredItem::ChannelRegistration)
+    Ok(())
 }
 
-fn is_at_channel_limit(cx: &mut CommandContext<'_>, founder: &AccountId) -> bool {
-    founded_channels(cx, founder).len() >= MAX_CHANNELS_PER_ACCOUNT
-}
-
-/// Returns the sorted names of the channels that are registered to `founder`. The scan of all registrations
+/// Returns the sorted names of the open channels that are registered to `founder`. The scan of all registrations
 /// counts against the rate limit of the client's address.
 fn founded_channels(cx: &mut CommandContext<'_>, founder: &AccountId) -> Vec<Arc<str>> {
     let mut names = Vec::new();
     let mut work = 0;
     for shard in cx.room.replicas.channels() {
         work += shard.registrations().len() * WorkBudget::SCAN_COST;
-        let founded = shard.registrations().filter(|(_, registration)| registration.founder == *founder);
+        let founded = shard
+            .registrations()
+            .filter(|(id, registration)| registration.founder == *founder && !shard.is_archived(*id));
         names.extend(founded.filter_map(|(id, _)| Some(Arc::clone(&shard.channel(id)?.name))));
     }
     cx.charge_address(work);
@@ -175,7 +196,11 @@ pub(super) fn describe_registration(room: &RoomView, channel: &ChannelRef) -> St
             if !room.replicas.directory().is_account_retained(&found.founder) {
                 text.push_str(" That account has been deleted.");
             }
-            if room.replicas.shard(channel.id.shard).is_kept(channel.id) {
+            let shard = room.replicas.shard(channel.id.shard);
+            if let Some(archive) = shard.archive(channel.id) {
+                let at = UnixMillis(archive.archived_at_ms);
+                text = format!("{text} The channel was archived by {} at {at}.", archive.archived_by);
+            } else if shard.is_kept(channel.id) {
                 text.push_str(" The channel is kept until it is dropped.");
             }
             text

@@ -37,7 +37,8 @@ pub(crate) struct Room {
     pub(crate) worker: Worker,
     background_jobs: BackgroundJobs,
     config: SessionConfig,
-    settings: Settings,
+    /// The settings with which the node next starts.
+    pub(crate) settings: Settings,
     /// The maximum feature level to which the node raises the room.
     pub(crate) level: FeatureLevel,
     member: MemberId,
@@ -95,6 +96,7 @@ impl Room {
             stay_signed_in_ms: 0,
             offline_messages: true,
             keep_channels: false,
+            registered_channels_per_account: contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT,
             file_host: None,
             push: None,
             reconnect_to: "*".into(),

@@ -30,6 +30,7 @@ struct Options {
     stay_signed_in_ms: u64,
     offline_messages: bool,
     keep_channels: bool,
+    registered_channels: u16,
     account_registration: bool,
     server_operators: Vec<String>,
     channel_operators: BTreeMap<String, Vec<String>>,
@@ -52,6 +53,7 @@ impl Options {
             stay_signed_in_ms: DEFAULT_STAY_SIGNED_IN.as_millis(),
             offline_messages: true,
             keep_channels: false,
+            registered_channels: contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT,
             account_registration: true,
             server_operators: Vec::new(),
             channel_operators: BTreeMap::new(),
@@ -78,6 +80,7 @@ impl Options {
             "detached-per-address" => self.settings.bounds.detached_per_address = short()?.into(),
             "history-messages" => self.settings.history_max_messages = short()?.into(),
             "channels-per-user" => self.settings.limits.channels_per_user = short()?,
+            "registered-channels" => self.registered_channels = short()?,
             "list-entries" => self.settings.limits.list_entries = short()?,
             "topic-length" => self.settings.limits.topic_length = short()?,
             "kick-length" => self.settings.limits.kick_length = short()?,
@@ -131,6 +134,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             config.stay_signed_in_ms = options.stay_signed_in_ms;
             config.offline_messages = options.offline_messages;
             config.keep_channels = options.keep_channels;
+            config.registered_channels_per_account = options.registered_channels;
             config.hide_addresses = options.hide_addresses;
             config.account_registration = options.account_registration;
             config.server_operators = options.server_operators;

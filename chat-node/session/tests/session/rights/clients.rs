@@ -426,6 +426,8 @@ fn moderation_line(channel: Name, moderation: Moderation) -> String {
         Moderation::Keep => format!("CS KEEP {channel}"),
         Moderation::Transfer(account) => format!("CS TRANSFER {channel} {account}"),
         Moderation::RestrictBroadcasts(is_set) => mode(is_set, "H"),
+        Moderation::Archive => format!("CS ARCHIVE {channel}"),
+        Moderation::Reopen => format!("CS REOPEN {channel}"),
         Moderation::Unregister => format!("CS DROP {channel}"),
         Moderation::Access(account, Some(rank)) => format!("CS ACCESS {channel} ADD {account} {rank:?}"),
         Moderation::Access(account, None) => format!("CS ACCESS {channel} DEL {account}"),

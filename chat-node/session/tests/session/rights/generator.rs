@@ -56,6 +56,13 @@ impl StepGenerator {
             return vec![Step::ResumeWindowPasses];
         }
         let (device, account) = (self.pick(&connected), self.account(model));
+        let archived =
+            model.channels.iter().find(|(_, channel)| channel.is_archived()).map(|(name, _)| *name);
+        match archived {
+            Some(name) if self.chance(15) => return self.end_archive(name, &connected),
+            None if self.chance(2) => return self.archive(model, &connected, device),
+            _ => {}
+        }
         match self.below(100) {
             _ if self.focus != Focus::Joining => {}
             0..30 => return self.moderation(model, &connected),
@@ -238,6 +245,31 @@ impl StepGenerator {
         };
         steps.push(Step::By(device, Action::Moderate(channel, change)));
         steps
+    }
+
+    /// Generates an attempt to archive a channel, followed by attempts to write to it and to delete from it.
+    fn archive(&mut self, model: &Model, connected: &[Device], device: Device) -> Vec<Step> {
+        let name = self.channel();
+        let by = if self.chance(85) { moderator(model, name, connected) } else { device };
+        vec![
+            Step::By(by, Action::Say(name)),
+            Step::By(by, Action::Moderate(name, Moderation::Archive)),
+            Step::By(device, Action::Join(name, None)),
+            Step::By(by, Action::Say(name)),
+            Step::By(self.pick(&[by, device]), Action::Redact(name, 1)),
+        ]
+    }
+
+    /// Generates steps in which every client tries to reopen an archived channel, or a server operator deletes it. The
+    /// clients then try to join.
+    fn end_archive(&mut self, name: Name, connected: &[Device]) -> Vec<Step> {
+        let by_all = |action| connected.iter().map(move |device| Step::By(*device, action));
+        let attempts = if self.chance(25) {
+            vec![Step::DropChannel(name)]
+        } else {
+            by_all(Action::Moderate(name, Moderation::Reopen)).collect()
+        };
+        attempts.into_iter().chain(by_all(Action::Join(name, None))).collect()
     }
 
     /// Generates steps in which `+H` or `+M` changes, and a client then joins the channel and writes to it.

@@ -29,6 +29,7 @@ impl Run {
     pub(crate) fn read_all(&mut self) -> Result<(), Violation> {
         for device in self.readers() {
             self.read_targets(device)?;
+            self.list_archives(device)?;
             self.search(device, "text=message", &self.model.searchable(device))?;
             for target in CHANNELS.into_iter().chain(NICKS) {
                 self.read(device, target, &PAGINGS)?;
@@ -51,6 +52,7 @@ impl Run {
         for (index, device) in readers.iter().copied().enumerate() {
             if Some(device) == actor || index == turn / 3 % readers.len() {
                 self.read_targets(device)?;
+                self.list_archives(device)?;
                 named.into_iter().chain(in_turn).try_for_each(|target| self.read(device, target, &[]))?;
             }
         }
@@ -74,6 +76,22 @@ impl Run {
         let distinct: BTreeSet<&str> = listed.iter().copied().collect();
         let has_no_more = distinct.is_subset(&allowed) && listed.len() <= distinct.len().min(expected.len());
         require(has_no_more, "nothing else is listed", details)
+    }
+
+    fn list_archives(&mut self, device: Device) -> Result<(), Violation> {
+        let archived_count = self.model.channels.values().filter(|channel| channel.is_archived()).count();
+        if archived_count == 0 {
+            return Ok(());
+        }
+        let answer = self.clients.ask(device, "ARCHIVES");
+        let listed: BTreeSet<&str> =
+            answer.iter().filter_map(|line| Some(line.params_after("ARCHIVE", &[])?[0])).collect();
+        let expected = self.model.readable_archives(device);
+        let case = if expected.len() < archived_count { "a hidden archive" } else { "a readable archive" };
+        self.decisive.insert(case.to_owned());
+        require(listed == expected, "those who could read a channel find its archive, and only they", || {
+            format!("{device:?} expected {expected:?}, got {listed:?}")
+        })
     }
 
     fn read(&mut self, device: Device, target: Name, pagings: &[Paging]) -> Result<(), Violation> {

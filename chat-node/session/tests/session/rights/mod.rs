@@ -77,7 +77,13 @@ fn joins_and_reads_match_the_permission_model() {
         for reply in ["477", "486", "531", "REDACT", "REDACT_FORBIDDEN", "UNKNOWN_MSGID", "INVALID_TARGET"] {
             assert!(decisive.contains(reply), "the runs prove nothing about {reply}: nobody got it");
         }
-        for case in ["ABSENT", "no-broadcast", "a kept channel without a founder"] {
+        for case in [
+            "ABSENT",
+            "no-broadcast",
+            "a kept channel without a founder",
+            "a hidden archive",
+            "a readable archive",
+        ] {
             assert!(decisive.contains(case), "the runs prove nothing about {case}: it never occurred");
         }
         assert!(most_presences >= 200, "no account connected more than {most_presences} times");

@@ -132,6 +132,8 @@ pub(crate) enum Moderation {
     Keep,
     Transfer(Name),
     Unregister,
+    Archive,
+    Reopen,
     Access(Name, Option<Rank>),
     Invite(Name),
     Kick(Name),

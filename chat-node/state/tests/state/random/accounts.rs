@@ -2,9 +2,9 @@
 
 use chat_state::{
     command::{
-        Attestation, AttestedUser, ChannelCommand, Command, Credentials, DirectoryCommand, Fact, HostKey,
-        IdentityHash, MemberRank, NameSource, OpenSession, PasswordKeys, ProviderCommand, SignInProof,
-        SignedIn, TokenHash,
+        ActingAccount, Attestation, AttestedUser, ChannelCommand, Command, Credentials, DirectoryCommand,
+        Fact, HostKey, IdentityHash, MemberRank, NameSource, OpenSession, PasswordKeys, ProviderCommand,
+        SignInProof, SignedIn, TokenHash,
     },
     directory::Account,
     event::EventKind,
@@ -148,7 +148,13 @@ impl Scenario {
             return;
         };
         let is_registered = self.room.shard(channel.shard).registration(channel).is_some();
+        let is_archived = self.room.shard(channel.shard).is_archived(channel);
+        let account = self.room.directory.named_account_of(client.user);
+        let account = account.map(|account| ActingAccount { number: account.number, id: own.clone() });
+        let prefix = format!("{}!~user@host", own.name).into();
         let command = match kind {
+            12 if is_archived && !n.is_multiple_of(3) => ChannelCommand::Reopen { channel, account, prefix },
+            12 if n.is_multiple_of(3) && n > 0 => ChannelCommand::Archive { channel, account, prefix },
             12 if is_registered && n % 3 == 1 => {
                 ChannelCommand::Transfer { channel, by: own.clone(), to: own }
             }

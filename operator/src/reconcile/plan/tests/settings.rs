@@ -43,6 +43,7 @@ fn reloadable_settings_restart_no_node() {
         ("chat.hooks", json!([{"name": "ci", "channel": "#lounge", "messagesPerMinute": 5}])),
         ("chat.hooks", json!([])),
         ("chat.keepChannels", json!(true)),
+        ("chat.limits.registeredChannelsPerAccount", json!(500)),
         ("chat.motd", json!("Hello")),
         ("chat.accounts.registration", json!("Closed")),
         ("chat.contact", json!("help@example.org")),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, MessageNumber, Model, Presence, PresenceId, User};
+use super::{Expected, MessageNumber, Model, Presence, PresenceId, User, archives::FormerMembers};
 use crate::rights::steps::{Key, Mask, Name, Rank};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Right {
     ];
 
     /// Returns whether this permission bypasses the given restriction.
-    fn bypasses(self, obstacle: JoinRestriction) -> bool {
+    pub(super) fn bypasses(self, obstacle: JoinRestriction) -> bool {
         use JoinRestriction::{AccountsOnly, Ban, InviteOnly, Key, Limit, OlderBan};
         match self {
             Self::Operator => true,
@@ -67,6 +67,8 @@ pub(crate) struct Channel {
     pub(crate) access: BTreeMap<User, Rank>,
     /// Whether the registration outlives the founder's account.
     pub(super) is_kept: bool,
+    /// `Some` while the channel is archived.
+    pub(super) former_members: Option<FormerMembers>,
     /// The accounts that have joined, and have neither parted nor been kicked.
     pub(super) joined_accounts: BTreeSet<User>,
     /// The accounts that bypass `+i`, or `None` if `+i` is not set.
@@ -94,7 +96,7 @@ pub(super) struct Invitation {
 }
 
 impl Channel {
-    fn has(&self, Presence { user, guest, .. }: Presence, right: Right) -> bool {
+    pub(super) fn has(&self, Presence { user, guest, .. }: Presence, right: Right) -> bool {
         let rank = self.access.get(&user).copied();
         match right {
             Right::Operator => rank >= Some(Rank::Op),
@@ -111,7 +113,7 @@ impl Channel {
         self.invitations.contains_key(&user)
     }
 
-    fn obstacles(
+    pub(super) fn obstacles(
         &self,
         presence: Presence,
         account: Option<Name>,
@@ -147,6 +149,9 @@ impl Model {
     pub(super) fn join(&mut self, number: PresenceId, name: Name, given: Option<Key>) -> Option<Expected> {
         let presence = self.presences[&number];
         let (user, account) = (presence.user, self.account_name(presence.user));
+        if self.forget_if_archived(user, name) {
+            return Some(Expected::Nothing);
+        }
         let first_rank = (!self.channels.contains_key(name)).then_some(Rank::Op);
         let channel = self.channels.entry(name).or_default();
         if channel.members.contains_key(&number) {
@@ -190,6 +195,9 @@ impl Model {
 
     pub(super) fn part(&mut self, presence: PresenceId, name: Name) -> Option<()> {
         let user = self.presences[&presence].user;
+        if self.forget_if_archived(user, name) {
+            return Some(());
+        }
         let mut members = self.channels.get(name).into_iter().flat_map(|channel| channel.members.keys());
         // `PART` removes a channel from the account's list even if the account can no longer join it.
         if members.any(|member| self.presences[member].user == user) || self.awaits_upgrade {
@@ -227,11 +235,13 @@ impl Model {
     /// Returns `Some` if the effect of signing in is specified for `presence`.
     ///
     /// It is unspecified what the new account may bypass if the guest got past `+i` or `+k` through an
-    /// account that was since deleted.
+    /// account that was since deleted, and from when on the account can read the archived channels of the guest.
     pub(super) fn may_sign_in(&self, presence: PresenceId) -> Option<()> {
         let was_let_in =
             |channel: &Channel| channel.members.contains_key(&presence) && channel.let_in.contains(&presence);
-        (!self.channels.values().any(was_let_in)).then_some(())
+        let guest = self.presences[&presence].guest;
+        (!self.channels.values().any(|channel| was_let_in(channel) || channel.was_member(guest)))
+            .then_some(())
     }
 
     /// Transfers the channels of a guest who signs in to `account`, which then bypasses `+i` and `+k` there.

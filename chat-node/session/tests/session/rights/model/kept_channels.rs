@@ -47,6 +47,7 @@ impl Model {
         if name != DECLARED {
             channel.access.clear();
             channel.is_kept = false;
+            channel.former_members = None;
         }
         self.end_empty_channels();
         Some(())

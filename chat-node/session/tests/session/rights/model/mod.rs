@@ -2,6 +2,7 @@
 //!
 //! - `join.rs`, `read.rs`, `change.rs`: joining channels, reading history, and changing or deleting accounts.
 //! - `kept_channels.rs`: how long a channel lasts, who owns it, and its absent members.
+//! - `archives.rs`: archiving and reopening a channel, and who may read it in between.
 //! - `redact.rs`: deleting a single message.
 //! - `preferences.rs`: who may send direct messages to a user, and notification levels.
 //! - `users.rs`: sessions, nicks and accounts.
@@ -10,6 +11,7 @@
 //! A step function returns `None`, and changes nothing, if the step is impossible or the rules do not specify
 //! its effect. Comments mark the latter cases as "Unspecified".
 
+mod archives;
 mod change;
 mod join;
 mod kept_channels;

@@ -27,6 +27,8 @@ impl Model {
                 rank >= Some(Rank::Op) && self.accounts.contains_key(&user)
             }
             Moderation::Register => false,
+            Moderation::Access(..) if channel.is_archived() => false,
+            Moderation::Archive | Moderation::Reopen => true,
             Moderation::Keep | Moderation::Transfer(_) | Moderation::Unregister | Moderation::Access(..) => {
                 channel.founder() == Some(user)
             }
@@ -60,6 +62,8 @@ impl Model {
                 }
             }
             Moderation::Unregister => self.unregister(name)?,
+            Moderation::Archive => self.archive(presence, name)?,
+            Moderation::Reopen => self.reopen(presence, name)?,
             Moderation::RestrictBroadcasts(is_set) => self.channel(name).restricts_broadcasts = is_set,
             Moderation::Access(account, rank) => {
                 let account = self.account_named(account).filter(|account| *account != user)?;

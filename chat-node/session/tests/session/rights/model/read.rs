@@ -70,7 +70,7 @@ impl Model {
     /// rejected.
     pub(crate) fn history(&self, device: Device, target: Name) -> Option<Vec<MessageNumber>> {
         if is_channel(target) {
-            self.channel_history(device, target)
+            self.channel_history(device, target).or_else(|| self.archived_history(device, target))
         } else {
             Some(self.direct_history(device, target))
         }
@@ -78,12 +78,12 @@ impl Model {
 
     /// Returns the messages that a search must find: all text messages that the client's user may read.
     pub(crate) fn searchable(&self, device: Device) -> BTreeSet<MessageNumber> {
-        let channels = self.channels.keys().filter_map(|name| self.channel_history(device, name));
+        let channels = self.channels.keys().filter_map(|name| self.history(device, name));
         let people = self.direct_conversations(device).into_values().map(|(_, numbers)| numbers);
         channels.chain(people).flatten().filter(|number| self.is_text(*number)).collect()
     }
 
-    fn is_shown(&self, number: MessageNumber) -> bool {
+    pub(super) fn is_shown(&self, number: MessageNumber) -> bool {
         !self.is_erased(number) && self.messages[number].form != Form::Generated
     }
 

@@ -19,7 +19,11 @@ impl Model {
         // conversations a nick refers to.
         (!original.predates_upgrade && self.ended_under(device, target).is_empty()).then_some(())?;
         let members = self.channels.get(target).map(|channel| &channel.members);
-        let rank = members.and_then(|members| *members.get(&presence)?);
+        let archived = self.channels.get(target).filter(|channel| channel.is_archived());
+        let rank = match archived {
+            Some(channel) => channel.rank_without_membership(from.user),
+            None => members.and_then(|members| *members.get(&presence)?),
+        };
         let is_readable = self.history(device, target).is_some_and(|history| history.contains(&number));
         if !is_readable || (original.from.user != from.user && rank < Some(Rank::HalfOp)) {
             return Some(Expected::Redacted(number, Vec::new()));
@@ -36,7 +40,7 @@ impl Model {
         }
         // The clients of a deleted account stay as guests, and still show the message.
         let former = original.addressed.filter(|_| to.is_some_and(|to| self.nicks_of(to.user).is_empty()));
-        let told = self.devices(|session| {
+        let mut told = self.devices(|session| {
             let user = self.presences[&session.presence].user;
             let is_reader = match members {
                 Some(members) => members.contains_key(&session.presence),
@@ -44,6 +48,9 @@ impl Model {
             };
             session.is_connected && (is_reader || former == Some(session.presence))
         });
+        if archived.is_some() {
+            told = vec![device];
+        }
         self.messages[number].is_redacted = true;
         if is_channel(target) {
             self.channels.get_mut(target)?.history.push(self.messages.len());

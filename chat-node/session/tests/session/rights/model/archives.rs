@@ -1,0 +1,110 @@
+//! Rules for archived channels: "Archive a channel" in `docs/rights.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{JoinRestriction, MessageNumber, Model, Presence, PresenceId, Right, User, join::Channel};
+use crate::rights::steps::{DECLARED, Device, Name, Rank};
+
+/// The users who were in a channel when it was archived, each with its rank.
+pub(super) type FormerMembers = BTreeMap<User, Option<Rank>>;
+
+impl Channel {
+    pub(crate) fn is_archived(&self) -> bool {
+        self.former_members.is_some()
+    }
+
+    /// Returns the rank that `user` has in the access list, or had when the channel was archived.
+    pub(super) fn rank_without_membership(&self, user: User) -> Option<Rank> {
+        let former = self.former_members.as_ref().and_then(|members| *members.get(&user)?);
+        former.max(self.access.get(&user).copied())
+    }
+
+    pub(super) fn was_member(&self, user: User) -> bool {
+        self.former_members.as_ref().is_some_and(|members| members.contains_key(&user))
+    }
+}
+
+impl Model {
+    pub(super) fn archive(&mut self, presence: PresenceId, name: Name) -> Option<()> {
+        let user = self.presences[&presence].user;
+        let channel = self.channels.get_mut(name)?;
+        let rank =
+            channel.members.get(&presence).copied().flatten().max(channel.rank_without_membership(user));
+        let lacks_founder = channel.is_temporary() && !self.accounts.contains_key(&user);
+        if rank < Some(Rank::Op) || name == DECLARED || channel.is_archived() || lacks_founder {
+            return Some(());
+        }
+        if channel.is_temporary() {
+            channel.access.insert(user, Rank::Founder);
+        }
+        channel.is_kept = true;
+        channel.awaits_return = false;
+        channel.has_lost_member_to_outage = false;
+        let mut former_members = FormerMembers::new();
+        for (member, rank) in std::mem::take(&mut channel.members) {
+            let highest = former_members.entry(self.presences[&member].user).or_default();
+            *highest = rank.max(*highest);
+        }
+        channel.joined_accounts.extend(former_members.keys().filter(|user| self.accounts.contains_key(user)));
+        channel.former_members = Some(former_members);
+        for account in &channel.joined_accounts {
+            self.accounts.entry(*account).and_modify(|account| _ = account.channels.remove(name));
+        }
+        Some(())
+    }
+
+    /// Reopens a channel. Its accounts get it back, and the requester joins it.
+    pub(super) fn reopen(&mut self, presence: PresenceId, name: Name) -> Option<()> {
+        let user = self.presences[&presence].user;
+        let channel = self.channels.get_mut(name)?;
+        if !channel.is_archived() || channel.rank_without_membership(user) < Some(Rank::Op) {
+            return Some(());
+        }
+        let listed_rank = channel.access.get(&user).copied();
+        if listed_rank < Some(Rank::Op) {
+            // Unspecified: a former operator who is a guest, may be banned, or has a lower rank in the access list.
+            (self.accounts.contains_key(&user) && channel.bans.is_empty() && listed_rank.is_none())
+                .then_some(())?;
+            channel.passes().for_each(|passes| passes.extend([user]));
+        }
+        channel.former_members = None;
+        for account in &channel.joined_accounts {
+            self.accounts.entry(*account).and_modify(|account| account.channels.extend([name]));
+        }
+        let key = channel.key.as_ref().map(|(key, _)| *key);
+        self.join(presence, name, key)?;
+        self.channels.get_mut(name)?.members.insert(presence, listed_rank.or(Some(Rank::Op)));
+        Some(())
+    }
+
+    /// Handles a `JOIN` or `PART` of an archived channel, which only removes an earlier channel of that name from the
+    /// account's list. Returns `false` if the channel is not archived.
+    pub(super) fn forget_if_archived(&mut self, user: User, name: Name) -> bool {
+        let is_archived = self.channels.get(name).is_some_and(Channel::is_archived);
+        if is_archived && let Some(account) = self.accounts.get_mut(&user) {
+            account.channels.remove(name);
+        }
+        is_archived
+    }
+
+    /// Returns the history of an archived channel, or `None` if the channel is open or the client may not read it.
+    pub(super) fn archived_history(&self, device: Device, name: &str) -> Option<Vec<MessageNumber>> {
+        let channel = self.channels.get(name).filter(|channel| channel.is_archived())?;
+        let presence @ Presence { user, .. } = self.presence_of(device);
+        let is_bypassed = |obstacle| {
+            let is_ban = matches!(obstacle, JoinRestriction::Ban | JoinRestriction::OlderBan);
+            (channel.was_member(user) && !is_ban)
+                || Right::ALL
+                    .into_iter()
+                    .any(|right| channel.has(presence, right) && right.bypasses(obstacle))
+        };
+        let may_read = channel.rank_without_membership(user) >= Some(Rank::Op)
+            || channel.obstacles(presence, self.account_name(user), None).into_iter().all(is_bypassed);
+        may_read.then(|| channel.history.iter().copied().filter(|number| self.is_shown(*number)).collect())
+    }
+
+    /// Returns the archived channels that the client must be able to list.
+    pub(crate) fn readable_archives(&self, device: Device) -> BTreeSet<Name> {
+        self.channels.keys().copied().filter(|name| self.archived_history(device, name).is_some()).collect()
+    }
+}

@@ -1,0 +1,338 @@
+//! Archived channels, which are read-only and have no members.
+//!
+//! An archived channel is a kept channel whose modes, lists and registration no longer change. It can be read by the
+//! users who could join it if it were open. The archive records the former members, because their membership is what
+//! let some of them in. `docs/rights.md` describes the rules.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use chat_protocol::name::nick_of;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    channels::{Authority, Channel, ChannelShard, Member, account_channels::JoinExemptions},
+    command::{
+        ActingAccount, ChannelCommand, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank, Period,
+    },
+    event::EventKind,
+    ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
+    outcome::Refusal,
+    shared_map::SharedMap,
+};
+
+/// Maximum number of archived channels per shard.
+pub const MAX_ARCHIVED_CHANNELS: usize = 10_000;
+
+pub(super) type Archives = SharedMap<ChannelId, Arc<Archive>>;
+
+/// The archives that list each guest as a former member, so that the entries can be removed when the guest leaves.
+pub(super) type ArchivesByGuest = SharedMap<(UserId, ChannelId)>;
+
+/// What a shard records about a channel when it is archived.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Archive {
+    pub archived_at_ms: u64,
+    /// The nick of the user who archived the channel.
+    pub archived_by: Arc<str>,
+    /// The users who were in the channel, and the accounts that had it in their channel list.
+    former_members: BTreeMap<PersonId, FormerMember>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct FormerMember {
+    /// Whether the member was in the channel when it was archived, and could therefore read it whatever its modes.
+    was_present: bool,
+    rank: Option<MemberRank>,
+    /// What the member may bypass when joining the reopened channel.
+    exemptions: JoinExemptions,
+}
+
+/// A user who wants to read archived channels, with the attributes that decide whether the user could join them.
+#[derive(Clone, Debug)]
+pub struct ArchiveReader {
+    pub user: UserId,
+    pub account: Option<ActingAccount>,
+    /// See [`JoiningAccount::previous_owner_period`].
+    pub previous_owner_period: Option<Period>,
+    /// The user's `nick!user@host`.
+    pub prefix: Arc<str>,
+    pub identity: Identity,
+}
+
+impl Archive {
+    /// Returns the combined former membership of a user and the user's account.
+    fn former_member(&self, user: UserId, account: Option<&ActingAccount>) -> Option<FormerMember> {
+        let people = account.map(|account| PersonId::Account(account.number)).into_iter();
+        let people = people.chain([PersonId::Guest(user)]);
+        people.filter_map(|person| self.former_members.get(&person).copied()).reduce(FormerMember::union)
+    }
+
+    fn add_former_member(&mut self, person: PersonId, member: FormerMember) {
+        self.former_members.entry(person).and_modify(|known| *known = known.union(member)).or_insert(member);
+    }
+
+    fn guests(&self) -> impl Iterator<Item = UserId> {
+        // Guests sort before accounts.
+        self.former_members.keys().map_while(|person| person.guest())
+    }
+}
+
+impl FormerMember {
+    fn present(member: &Member, person: PersonId) -> Self {
+        // The identity provider can revoke its rank at any time, so that rank is not recorded.
+        let rank = member.highest_prefix().filter(|_| !member.has_provider_rank());
+        // The exemptions of an account are in its channel list. Those of a guest pass to the account that it signs in to.
+        let exemptions =
+            if person.guest().is_some() { JoinExemptions::ALL } else { JoinExemptions::default() };
+        Self { was_present: true, rank, exemptions }
+    }
+
+    fn union(self, other: Self) -> Self {
+        let exemptions = JoinExemptions {
+            invite_only: self.exemptions.invite_only || other.exemptions.invite_only,
+            key: self.exemptions.key || other.exemptions.key,
+        };
+        Self {
+            was_present: self.was_present || other.was_present,
+            rank: self.rank.max(other.rank),
+            exemptions,
+        }
+    }
+}
+
+pub(super) fn index_archives_by_guest(archives: &Archives) -> ArchivesByGuest {
+    let entries =
+        archives.iter().flat_map(|(channel, archive)| archive.guests().map(|guest| (guest, *channel)));
+    entries.map(|key| (key, ())).collect()
+}
+
+impl ChannelShard {
+    pub fn archive(&self, channel: ChannelId) -> Option<&Archive> {
+        self.archives.get(&channel).map(|archive| &**archive)
+    }
+
+    pub fn is_archived(&self, channel: ChannelId) -> bool {
+        self.archives.contains_key(&channel)
+    }
+
+    pub fn archived_channels(&self) -> impl Iterator<Item = (&Channel, &Archive)> {
+        self.archives.iter().filter_map(|(channel, archive)| Some((self.channel(*channel)?, &**archive)))
+    }
+
+    pub fn archived_channel_count(&self) -> usize {
+        self.archives.len()
+    }
+
+    /// Returns the rank with which a user can archive, reopen or moderate a channel: the highest of the user's rank as
+    /// a member, the rank as a former member, and the rank of the account in the registration.
+    pub fn effective_rank(
+        &self,
+        channel: &Channel,
+        user: UserId,
+        account: Option<&ActingAccount>,
+    ) -> Option<MemberRank> {
+        let former = self.archive(channel.id).and_then(|archive| archive.former_member(user, account)?.rank);
+        let registered = account.and_then(|account| self.registration(channel.id)?.rank_of(&account.id));
+        channel.rank(user).max(former).max(registered)
+    }
+
+    /// Returns whether the reader was a member of an archived channel, has a rank in it, or is invited to it.
+    pub fn is_known_to_archive(&self, channel: &Channel, reader: &ArchiveReader) -> bool {
+        let (user, account) = (reader.user, reader.account.as_ref());
+        self.archive(channel.id).is_some_and(|archive| archive.former_member(user, account).is_some())
+            || self.effective_rank(channel, user, account).is_some()
+            || self.is_invited(channel, user, account.map(|account| account.number))
+    }
+
+    /// Returns whether `channel` is archived and `reader` may read it.
+    pub fn may_read_archive(&self, channel: &Channel, reader: &ArchiveReader) -> bool {
+        let Some(archive) = self.archive(channel.id) else { return false };
+        let (user, account) = (reader.user, reader.account.as_ref());
+        let rank = self.effective_rank(channel, user, account);
+        if rank >= Some(MemberRank::Operator) {
+            return true;
+        }
+        // Anybody who knows the name can join a secret channel, but not unnoticed.
+        if channel.has(ChannelFlag::Secret) && !self.is_known_to_archive(channel, reader) {
+            return false;
+        }
+        let former = archive.former_member(user, account);
+        let entrant = account.map(|account| JoiningAccount {
+            account: account.number,
+            rank,
+            previous_owner_period: reader.previous_owner_period,
+        });
+        let subject = self.mask_subject(&reader.prefix, Some(&reader.identity));
+        let exemptions = match former {
+            Some(FormerMember { was_present: true, .. }) => JoinExemptions::ALL,
+            Some(former) => former.exemptions,
+            None => JoinExemptions::default(),
+        };
+        match self.check_admission(channel, (user, &subject), exemptions, entrant) {
+            Ok(()) => true,
+            Err(Refusal::NeedsAccount) => former.is_some(),
+            Err(_) => false,
+        }
+    }
+
+    /// Rejects a user's command that would change an archived channel.
+    ///
+    /// Joins and messages are checked where they are applied. Deleting a message or the whole channel is allowed.
+    pub(super) fn reject_change_of_archive(&self, command: &ChannelCommand) -> Result<(), Refusal> {
+        match command {
+            ChannelCommand::InviteWithIdentity { invite, .. } => self.reject_change_of_archive(invite),
+            ChannelCommand::Topic { channel, .. }
+            | ChannelCommand::Kick { channel, .. }
+            | ChannelCommand::KickAccount { channel, .. }
+            | ChannelCommand::Mode { channel, .. }
+            | ChannelCommand::Invite { channel, .. }
+            | ChannelCommand::SetAccess { channel, .. }
+            | ChannelCommand::Archive { channel, .. } => self.reject_archived(*channel),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn reject_archived(&self, channel: ChannelId) -> Result<(), Refusal> {
+        if self.is_archived(channel) { Err(Refusal::ChannelArchived) } else { Ok(()) }
+    }
+
+    pub(super) fn require_effective_rank(
+        &self,
+        channel: &Channel,
+        (user, account): (UserId, Option<&ActingAccount>),
+        rank: MemberRank,
+        authority: Authority,
+    ) -> Result<(), Refusal> {
+        let is_allowed = authority == Authority::ServerOperator
+            || self.effective_rank(channel, user, account) >= Some(rank);
+        if is_allowed { Ok(()) } else { Err(Refusal::NotOperator) }
+    }
+
+    pub(super) fn archive_channel(
+        &mut self,
+        (user, directory_position): (UserId, Position),
+        channel: ChannelId,
+        account: Option<&ActingAccount>,
+        prefix: &Arc<str>,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        let found = self.require_channel(channel)?;
+        self.require_effective_rank(found, (user, account), MemberRank::Operator, authority)?;
+        if found.declared_topic.is_some() {
+            return Err(Refusal::ChannelDeclared);
+        }
+        if self.archives.len() >= MAX_ARCHIVED_CHANNELS {
+            return Err(Refusal::ListFull);
+        }
+        let name = Arc::clone(&found.name);
+        let members: Vec<(UserId, Member)> =
+            found.members.iter().map(|(user, member)| (user, *member)).collect();
+        if self.registration(channel).is_none() {
+            let founder = account.ok_or(Refusal::NeedsAccount)?;
+            self.insert_registration(channel, &founder.id, directory_position);
+        }
+        self.kept_channels.insert(channel);
+
+        let mut archive = Archive {
+            archived_at_ms: self.time_ms(),
+            archived_by: nick_of(prefix).into(),
+            former_members: BTreeMap::new(),
+        };
+        for account in self.accounts_of_channel(channel).collect::<Vec<_>>() {
+            let exemptions = self.account_exemptions(account, channel);
+            archive.add_former_member(
+                PersonId::Account(account),
+                FormerMember { was_present: false, rank: None, exemptions },
+            );
+            self.remove_account_channel(account, channel);
+        }
+        for (user, member) in &members {
+            let person = PersonId::new(*user, self.known_account_of(*user));
+            archive.add_former_member(person, FormerMember::present(member, person));
+            self.remove_member(channel, *user);
+        }
+        self.absences.remove_channel(channel);
+        self.indexes.archives_by_guest.extend(archive.guests().map(|guest| ((guest, channel), ())));
+        self.archives.insert(channel, Arc::new(archive));
+        Ok(EventKind::ChannelArchived { channel, name, prefix: Arc::clone(prefix), members })
+    }
+
+    pub(super) fn reopen_channel(
+        &mut self,
+        user: UserId,
+        channel: ChannelId,
+        account: Option<&ActingAccount>,
+        prefix: &Arc<str>,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        let found = self.require_channel(channel)?;
+        self.require_effective_rank(found, (user, account), MemberRank::Operator, authority)?;
+        if !self.is_archived(channel) {
+            return Err(Refusal::NoChange);
+        }
+        if self.is_at_registration_limit() {
+            return Err(Refusal::ListFull);
+        }
+        self.restore_from_archive(channel);
+        // The requester joins next, and must get in as an operator even without an entry in the access list.
+        let registered_rank = account.and_then(|account| self.registration(channel)?.rank_of(&account.id));
+        if authority == Authority::Member && registered_rank < Some(MemberRank::Operator) {
+            let number = account.map(|account| account.number);
+            self.save_rank_for_rejoin(channel, prefix, number, MemberRank::Operator);
+            if let Some(number) = number {
+                self.add_account_channel(number, channel, JoinExemptions::ALL);
+            } else {
+                let _ =
+                    self.add_invitation(channel, user, Invitee { prefix: Arc::clone(prefix), account: None });
+            }
+        }
+        Ok(EventKind::ChannelReopened { channel, prefix: Arc::clone(prefix) })
+    }
+
+    /// Ends the archive of `channel`, if it has one, and adds the channel to the lists of its former members.
+    pub(super) fn restore_from_archive(&mut self, channel: ChannelId) {
+        let Some(archive) = self.remove_archive(channel) else { return };
+        let max_channels = usize::from(self.settings().limits.channels_per_user);
+        for (person, former) in &archive.former_members {
+            // Adding to a full list would drop a channel that the account has chosen itself.
+            if let PersonId::Account(account) = *person
+                && self.channels_of_account(account).count() < max_channels
+            {
+                self.add_account_channel(account, channel, former.exemptions);
+            }
+        }
+    }
+
+    pub(super) fn remove_archive(&mut self, channel: ChannelId) -> Option<Arc<Archive>> {
+        let archive = self.archives.remove(&channel)?;
+        for guest in archive.guests() {
+            self.indexes.archives_by_guest.remove(&(guest, channel));
+        }
+        Some(archive)
+    }
+
+    /// Removes a guest from the former members of all archives. If the guest has signed in, the account `heir` takes
+    /// over the guest's entries.
+    pub(super) fn remove_guest_from_archives(&mut self, guest: UserId, heir: Option<AccountNumber>) {
+        let keys = self.indexes.archives_by_guest.keys_from(move |(other, _)| *other < guest);
+        for key @ (_, channel) in keys.take_while(|(other, _)| *other == guest).copied().collect::<Vec<_>>() {
+            self.indexes.archives_by_guest.remove(&key);
+            let archive =
+                Arc::make_mut(self.archives.get_mut(&channel).expect("the index lists only archives"));
+            let former = archive.former_members.remove(&PersonId::Guest(guest));
+            if let Some((account, former)) = heir.zip(former) {
+                archive.add_former_member(PersonId::Account(account), former);
+            }
+        }
+    }
+
+    /// Removes a deleted account from the former members of `channel`.
+    pub(super) fn remove_account_from_archive(&mut self, channel: ChannelId, account: AccountNumber) {
+        let person = PersonId::Account(account);
+        if self.archive(channel).is_some_and(|archive| archive.former_members.contains_key(&person))
+            && let Some(archive) = self.archives.get_mut(&channel)
+        {
+            Arc::make_mut(archive).former_members.remove(&person);
+        }
+    }
+}

@@ -10,6 +10,7 @@ const COLLECTED = new Map([
   ['chathistory', 'history'],
   ['soju.im/search', 'search'],
   ['chatroom.dev/preferences', 'preferences'],
+  ['chatroom.dev/archives', 'archives'],
 ]);
 const CONTEXT_TAG = 'draft/chathistory-context';
 const RESUME = 'chatroom.dev/resume';

@@ -3,6 +3,7 @@
 
 import { AccountActions } from './accounts/account-actions.js';
 import { AccountChannels } from './channels/account-channels.js';
+import { Archives, CHANNEL_ARCHIVED } from './channels/archives.js';
 import { ChannelLifetimes } from './channels/channel-lifetimes.js';
 import { ChannelRefresh } from './channels/channel-refresh.js';
 import { Connection } from './connection.js';
@@ -19,6 +20,7 @@ import { MemberLoader } from './channels/member-loader.js';
 import { hasRank } from './members.js';
 import { MessageActions } from './messages/message-actions.js';
 import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js';
+import { OpenTopics } from './channels/open-topics.js';
 import { MULTILINE, readLimits } from './messages/multiline.js';
 import { ownMessageId } from './outbox.js';
 import { PreferenceKeeper } from './settings/preferences.js';
@@ -68,6 +70,7 @@ export class ChatClient {
   #channels;
   #refresh;
   #members;
+  #topics;
   #requests = new LabeledRequests();
   #missed = new MissedConversations();
   #reloaded = false;
@@ -117,9 +120,11 @@ export class ChatClient {
     this.#replies = new ReplyLookup(session);
     this.#refresh = new ChannelRefresh(session);
     this.#members = new MemberLoader(session);
+    this.#topics = new OpenTopics(session);
     this.account = new AccountActions(session);
     this.lifetimes = new ChannelLifetimes(session);
     this.history = new HistoryLoader(session, this.#reads);
+    this.archives = new Archives(session, this.history);
     this.messages = new MessageActions(session, this.#sender, redactions);
     this.preferences = new PreferenceKeeper(session);
     this.search = new MessageSearch(session);
@@ -267,6 +272,9 @@ export class ChatClient {
 
   /** Opens a conversation at one of its messages. */
   showMessage(name, msgid) {
+    if (isChannel(name, this.state.support) && !this.state.buffers.has(keyOf(name))) {
+      return this.links.openInArchive(name, msgid);
+    }
     // Opening the conversation at an old message must not mark its latest messages as read.
     this.#dispatch({ type: 'selected', key: keyOf(directName(this.state, name)), isScrolledBack: true });
     this.#openTarget(name);
@@ -282,6 +290,7 @@ export class ChatClient {
     keys
       .slice(0, channels.length)
       .forEach((secret, at) => this.#dispatch({ type: 'keyGiven', channel: channels[at], secret }));
+    this.#topics.noteJoining(wanted);
     return this.lifetimes.joinLines(wanted, keep).every((line) => this.#sendCommand(line, this.state.active));
   }
 
@@ -393,6 +402,9 @@ export class ChatClient {
         }
         this.#dispatch({ type: 'requested', request: `names ${keyOf(action.target)}` });
         return this.#sendCommand({ command: 'NAMES', params: [action.target] }, this.state.active);
+      case 'archive':
+        this.archives.archive(action.target).then((problem) => problem && this.#showError(problem));
+        return true;
       case 'list':
         this.#environment.showChannels();
         return true;
@@ -576,6 +588,7 @@ export class ChatClient {
 
   #join(channels) {
     this.#channels.noteSent(channels);
+    this.#topics.noteJoining(channels);
     for (const line of this.lifetimes.automaticJoinLines(channels)) this.#connection.send(line);
   }
 
@@ -658,6 +671,7 @@ export class ChatClient {
     if (message.command === 'CHANNELS') return this.#handleChannelList(message);
     const erased = erasedTarget(message);
     if (erased !== '') return this.#handleErasure(keyOf(erased));
+    if (message.command === 'NOTE' && message.params[1] === CHANNEL_ARCHIVED) return this.archives.noteArchived(message);
     const ownId = ownMessageId(message, label);
     const request = this.#requests.get(label);
     const now = this.#environment.now();
@@ -684,6 +698,11 @@ export class ChatClient {
       this.#requests.take(label).answer(error);
       if (error) return;
     }
+    if (error?.code === CHANNEL_ARCHIVED && message.params[0] === 'JOIN') {
+      this.#channels.noteJoined(error.subject);
+      this.lifetimes.noteAnswered(keyOf(error.subject));
+      return this.archives.noteJoinRefused(error.subject, { isRequested: request.origin !== undefined });
+    }
     if (request.history && (error || message.command === 'ACK')) {
       this.#requests.take(label);
       if (request.history.outdated) return;
@@ -698,6 +717,7 @@ export class ChatClient {
     this.#dispatch({ type: 'line', message, now, ownId, origin: request.origin ?? '', replay, silent: request.silent });
     this.#sender.noteLine(message, ownId);
     this.#reads.noteLine(message);
+    this.#topics.noteLine(message, self);
     // Opens a channel that the user joined here. One that was joined again automatically, or on another
     // device, is opened only if no other conversation is open.
     const isWanted = !replay && !before?.pendingJoin && (request.origin !== undefined || !this.hasAccount);
@@ -777,6 +797,7 @@ export class ChatClient {
     this.#replies.noteState();
     this.#refresh.noteState();
     this.#members.noteState();
+    this.archives.noteState();
     this.#environment.stateChanged();
   }
 

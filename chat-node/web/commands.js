@@ -8,6 +8,7 @@ import { hasPassword, isService } from './services.js';
 export const COMMANDS = {
   join: { syntax: '/join #channel [key]', help: 'Join a channel, or several separated by commas.' },
   part: { syntax: '/part [#channel] [reason]', help: 'Leave a channel.' },
+  archive: { syntax: '/archive', help: 'Make this channel read-only, and remove it from everybody’s list.' },
   msg: { syntax: '/msg nick text', help: 'Send a direct message.' },
   query: { syntax: '/query nick', help: 'Open a direct conversation with somebody.' },
   me: { syntax: '/me does something', help: 'Say what you are doing.' },
@@ -63,6 +64,7 @@ const ALIASES = {
  * - `{ do: 'send', message }`: send an IRC command
  * - `{ do: 'open', target }`: open a direct conversation
  * - `{ do: 'join', channels, keys }`, `{ do: 'part', target, reason }`, `{ do: 'names', target }`
+ * - `{ do: 'archive', target }`: archive a channel
  * - `{ do: 'preference', list, name, isOn }`, `{ do: 'search', query }`, `{ do: 'settings' }`
  * - `{ do: 'account', form, mayHavePassword }`: open the form `register`, `login` or `password`
  * - `{ do: 'list' }`, `{ do: 'oper' }`, `{ do: 'close' }`, `{ do: 'quit', reason }`
@@ -126,6 +128,10 @@ function commandName(typed) {
 }
 
 const PARSERS = {
+  archive({ rest, conversation }) {
+    if (conversation.kind !== 'channel' || rest !== '') return errorAction('Open the channel that you want to archive, and type only /archive.');
+    return { do: 'archive', target: conversation.target };
+  },
   join({ rest, support }) {
     const [names = '', keys = ''] = rest.split(/\s+/);
     if (names === '') return usageError('join');

@@ -13,10 +13,10 @@ const NUMERICS = {
   402: { text: ([name]) => `There is no server called ${name}.` },
   403: { text: ([name]) => `There is no channel ${name}. Channel names start with #.`, subject: 0 },
   404: {
-    text: ([name]) => `You cannot write in ${name}. It may be moderated, or you may have to join it first.`,
+    text: ([name]) => `You cannot write in ${name}. It may be moderated or archived, or you may have to join it first.`,
     subject: 0,
   },
-  405: { text: ([name]) => `You are in too many channels to join ${name}. Leave one first.`, subject: 0 },
+  405: { text: ([name]) => `You are in too many channels to join ${name}. Leave or archive one first.`, subject: 0 },
   406: { text: ([name]) => `Nobody called ${name} was here recently.` },
   407: { text: () => 'Too many recipients. Send the message to fewer people.' },
   411: { text: () => 'The message has no recipient.' },

@@ -3,7 +3,7 @@
 
 import { FILE_HOST, fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
 import { newMember, readName, statusPrefix, sortMembers, withRank } from './members.js';
-import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo, withDeparture } from './channels/channel-info.js';
+import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, reduceAbsent, reduceChannelInfo, withDeparture } from './channels/channel-info.js';
 import { withChannelKey } from './channels/channel-keys.js';
 import { AUDITORIUM_MODE, listedMembers, memberCount, reduceMemberCount } from './channels/on-demand-members.js';
 import { accountOf, directName, renameDirect } from './accounts/direct-names.js';
@@ -96,7 +96,7 @@ const REDUCERS = {
       joined: buffer.joined || self,
       pendingJoin: buffer.pendingJoin && !self,
       countsFrom: buffer.countsFrom ?? (self ? context.time - 1 : null),
-      ...(self && noMembers()),
+      ...(self && { ...noMembers(), archive: undefined }),
     }));
     next = withBuffer(next, key, (buffer) =>
       buffer.onDemand ? buffer : { ...buffer, members: buffer.members.with(fold(from.nick), member) },
@@ -206,9 +206,11 @@ const REDUCERS = {
     const next = withBuffer(keyed, key, (buffer) => ({
       ...buffer,
       restrictsBroadcasts: restriction?.add ?? buffer.restrictsBroadcasts,
+      restrictsTopic: changes.findLast(({ mode }) => mode === RESTRICT_TOPIC_MODE)?.add ?? buffer.restrictsTopic,
       isAuditorium: auditorium?.add ?? buffer.isAuditorium,
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
+    if (context.silent) return next;
     const text = `${from.nick} ${changes.map(explainMode).join(', ')}`;
     return addItem(next, key, { key: eventKey(message), kind: 'event', text, time });
   },
@@ -258,7 +260,8 @@ const REDUCERS = {
     const [, name, ...modes] = context.params;
     const restrictsBroadcasts = modes[0]?.includes(RESTRICT_BROADCASTS_MODE);
     const isAuditorium = modes[0]?.includes(AUDITORIUM_MODE);
-    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, restrictsBroadcasts, isAuditorium }));
+    const restrictsTopic = modes[0]?.includes(RESTRICT_TOPIC_MODE);
+    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, restrictsBroadcasts, restrictsTopic, isAuditorium }));
     return context.silent ? next : addText(next, context, `Modes of ${name}: ${modes.join(' ')}`);
   },
   331: (state, { params: [, name] }) =>

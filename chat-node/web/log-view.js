@@ -294,6 +294,7 @@ function beginningText({ kind, name }) {
 }
 
 function emptyText(buffer, { status }) {
+  if (buffer.archive) return h('div', { class: 'empty' }, h('h2', {}, buffer.name), h('p', {}, 'No messages are stored.'));
   const [title, text] = {
     server: ['No messages yet', 'Messages from the server appear here.'],
     direct: [`You and ${buffer.name}`, 'No messages yet. Only the two of you can read them.'],

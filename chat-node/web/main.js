@@ -2,6 +2,7 @@
 // module of the page has side effects when it is loaded.
 
 import { AccountDialog } from './accounts/account-dialog.js';
+import { ArchiveView } from './channels/archive-view.js';
 import { ChannelView } from './channels/channel-view.js';
 import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
@@ -130,6 +131,7 @@ const account = new AccountDialog(chat, (nick, password) => {
   startSession({ nick, password, createsAccount: true });
 });
 const channelView = new ChannelView(chat, () => account.open('login'));
+const archiveView = new ArchiveView(chat, () => drawers.close());
 const actions = {
   select: (key) => navigate(() => chat.select(key)),
   close: (key) => navigate(() => chat.close(key)),
@@ -168,7 +170,7 @@ function scheduleRender() {
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
     nickColours.selectConversation(state.active);
-    for (const part of [view, people, channelView, composer, log, tools, menu]) part.render(state);
+    for (const part of [view, people, channelView, archiveView, composer, log, tools, menu]) part.render(state);
     for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);

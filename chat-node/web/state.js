@@ -4,6 +4,7 @@
 import { defaultSupport, isChannel } from './irc.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, noMembers, withBuffer } from './conversations.js';
 import { withListedChannels, withoutPendingJoin } from './channels/account-channels.js';
+import { isUnlistedArchive, withArchive, withoutIdleArchives } from './channels/archive-state.js';
 import { withChannelKey } from './channels/channel-keys.js';
 import { withMembersOutdated, withMembersResponse } from './channels/on-demand-members.js';
 import { renameDirect } from './accounts/direct-names.js';
@@ -52,7 +53,7 @@ export function networkName(state) {
 
 /** Returns the state after an event. */
 export function reduce(state, event) {
-  return withReadingUpdated(state, applyEvent(state, event));
+  return withReadingUpdated(state, withoutIdleArchives(applyEvent(state, event)));
 }
 
 function applyEvent(state, event) {
@@ -65,6 +66,10 @@ function applyEvent(state, event) {
       return withListedChannels(state, event.channels);
     case 'joinCancelled':
       return withoutPendingJoin(state, event.key);
+    case 'archived':
+      return withArchive(state, event);
+    case 'archiveOpened':
+      return select(withArchive(state, event), keyOf(event.name));
     case 'leftElsewhere':
       return withoutChannels(state, event);
     case 'restored':
@@ -282,7 +287,7 @@ function close(state, key) {
 export function conversationOrder(state) {
   const ofKind = (kind) =>
     [...state.buffers]
-      .filter(([, buffer]) => buffer.kind === kind)
+      .filter(([, buffer]) => buffer.kind === kind && !isUnlistedArchive(buffer))
       .map(([key]) => key)
       .sort();
   return [...ofKind('server'), ...ofKind('channel'), ...ofKind('direct')];

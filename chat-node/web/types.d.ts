@@ -26,6 +26,8 @@ export interface Line extends Message {
 export interface Batch {
   messages: Line[];
   tags: Record<string, string>;
+  /** The first parameter after the batch's type. */
+  target?: string;
 }
 
 export interface Refusal {
@@ -106,6 +108,16 @@ export interface ChannelInfo {
   created: string;
 }
 
+/** An archived channel as the server lists it. */
+export interface ArchivedChannel {
+  name: string;
+  topic: string;
+  archivedAt: number;
+  /** The nick of the user who archived it. */
+  archivedBy: string;
+  mayReopen: boolean;
+}
+
 export interface Member {
   nick: string;
   /** The mode letters of the member's ranks. */
@@ -138,11 +150,15 @@ export interface Buffer {
   onDemand: OnDemand | null;
   /** Undefined until the server has described the channel. */
   info?: ChannelInfo;
+  /** Set if the channel is archived. `details` is undefined until the server has sent them. */
+  archive?: { details?: ArchivedChannel };
   absent: SortedMap<string>;
   /** The offline members received so far, while a response is incomplete. */
   incomingAbsent?: string[];
   /** Whether only members with a rank can notify with `@here` and `@channel`. */
   restrictsBroadcasts?: boolean;
+  /** Whether only members with a rank can set the topic. */
+  restrictsTopic?: boolean;
   /** Whether members without a rank are hidden from each other. */
   isAuditorium?: boolean;
   away: string;

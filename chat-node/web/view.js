@@ -137,7 +137,7 @@ export class View {
     topic.setAttribute('aria-label', text ? `Topic: ${text}` : 'Set a topic');
     topic.classList.toggle('unset', text === '' && buffer.kind === 'channel');
     byId('log').setAttribute('aria-label', `Messages ${server ? 'from the server' : `in ${buffer.name}`}`);
-    byId('room').dataset.talk = buffer.kind;
+    byId('room').dataset.talk = buffer.archive ? 'archive' : buffer.kind;
     const heard = [...state.buffers].filter(([key]) => !isMuted(state, key)).map(([, known]) => known);
     const mentions = heard.reduce((sum, known) => sum + known.mentions, 0);
     const unread = heard.some((known) => known.unread > 0);

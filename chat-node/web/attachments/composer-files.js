@@ -141,5 +141,5 @@ export class ComposerFiles {
 }
 
 function isComposerUsable() {
-  return !byId('room').hidden && !document.querySelector('dialog[open]');
+  return !byId('room').hidden && byId('archived').hidden && !document.querySelector('dialog[open]');
 }

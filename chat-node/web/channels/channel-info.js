@@ -10,6 +10,9 @@ import { SortedMap } from '../sorted-map.js';
 /** The channel mode that restricts `@here` and `@channel` to members with a rank. */
 export const RESTRICT_BROADCASTS_MODE = 'H';
 
+/** The channel mode that lets only members with a rank set the topic. */
+export const RESTRICT_TOPIC_MODE = 't';
+
 const DURATION_UNITS = [
   { name: 'year', seconds: 365 * 86_400 },
   { name: 'day', seconds: 86_400 },

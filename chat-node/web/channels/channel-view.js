@@ -3,7 +3,7 @@
 
 import { setText } from '../dom.js';
 import { byId, dialogById, fieldById, setError } from '../elements.js';
-import { RESTRICT_BROADCASTS_MODE, describeRetention, formatDuration } from './channel-info.js';
+import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, describeRetention, formatDuration } from './channel-info.js';
 import { AUDITORIUM_MODE } from './on-demand-members.js';
 
 /** @import { ChatClient } from '../chat-client.js' */
@@ -20,6 +20,7 @@ const LIFETIMES = {
 /** @type {{ id: string, mode: string, field: keyof Buffer }[]} */
 const MODE_CHECKBOXES = [
   { id: 'restrict-broadcasts', mode: RESTRICT_BROADCASTS_MODE, field: 'restrictsBroadcasts' },
+  { id: 'restrict-topic', mode: RESTRICT_TOPIC_MODE, field: 'restrictsTopic' },
   { id: 'auditorium', mode: AUDITORIUM_MODE, field: 'isAuditorium' },
 ];
 

@@ -1,7 +1,9 @@
 // Opens a link to a message: finds or joins its conversation, and jumps to the message.
 
+import { CHANNEL_ARCHIVED } from '../channels/archives.js';
 import { joinLines } from '../channels/channel-keys.js';
 import { keyOf } from '../conversations.js';
+import { NOT_ANSWERED } from '../error-texts.js';
 import { fold } from '../irc.js';
 import { parseMessageLink } from './message-links.js';
 
@@ -12,6 +14,7 @@ import { parseMessageLink } from './message-links.js';
  * @property {(key: string) => void} select
  * @property {(nick: string) => void} openDirect
  * @property {{ jumpTo(msgid: string): void }} history
+ * @property {{ open(name: string): Promise<string | undefined> }} archives
  */
 
 const ERR_NOSUCHCHANNEL = '403';
@@ -49,8 +52,24 @@ export class LinkOpener {
     const problem = await this.#openConversation(link);
     this.#isFindingConversation = false;
     if (problem) return this.#showProblem(problem);
+    this.#jumpWhenLoaded(link.msgid);
+  }
+
+  /**
+   * Opens a search result from a channel that the user is not in, which is usually an archived channel.
+   * @param {string} name
+   * @param {string} msgid
+   */
+  async openInArchive(name, msgid) {
+    if (!(await this.#chat.archives.open(name))) this.#jumpWhenLoaded(msgid);
+    else if (this.#session.isOnline()) this.#session.note('error', `You are no longer in ${name}. Join it to read this message.`);
+    else this.#session.note('error', NOT_ANSWERED.text);
+  }
+
+  /** @param {string} msgid A message of the open conversation. */
+  #jumpWhenLoaded(msgid) {
     const { buffers, active } = this.#session.state();
-    this.#pendingJump = { bufferId: buffers.get(active)?.id, msgid: link.msgid };
+    this.#pendingJump = { bufferId: buffers.get(active)?.id, msgid };
     this.jumpIfLoaded();
   }
 
@@ -91,6 +110,7 @@ export class LinkOpener {
         return `${name} no longer exists, or is secret. If it is secret, join it and open the link again.`;
       }
       const { refusal } = await askAsync(joinLines(state(), [name])[0]);
+      if (refusal?.code === CHANNEL_ARCHIVED) return this.#chat.archives.open(name);
       if (refusal) return refusal.text;
     }
     this.#chat.select(keyOf(name));

@@ -35,15 +35,15 @@ export class MessageActions {
    */
   allowed(item) {
     const { caps, nick, support, isOperator } = this.#session.state();
-    const { kind, joined, members } = this.#buffer;
-    const isStored = isMessage(item) && Boolean(item.msgid) && !item.to && joined && kind !== 'server';
+    const { kind, joined, members, archive } = this.#buffer;
+    const isStored = isMessage(item) && Boolean(item.msgid) && !item.to && (joined || Boolean(archive)) && kind !== 'server';
     const redacts = isStored && caps.has('draft/message-redaction');
     const member = members.get(fold(nick));
-    const moderates =
-      kind === 'channel' && (isOperator || (member && ['h', 'o'].some((mode) => hasRank(member, mode, support))));
+    const isModerator = member ? ['h', 'o'].some((mode) => hasRank(member, mode, support)) : archive?.details?.mayReopen;
+    const moderates = kind === 'channel' && (isOperator || isModerator);
     return {
-      answer: isStored && caps.has('draft/event-playback'),
-      correct: redacts && Boolean(item.self),
+      answer: isStored && !archive && caps.has('draft/event-playback'),
+      correct: redacts && !archive && Boolean(item.self),
       delete: redacts && Boolean(item.self || moderates),
     };
   }

@@ -17,6 +17,7 @@ import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
 import * as incident from './incident.mjs';
 import * as jumps from './jumps.mjs';
+import { archives } from './archives.mjs';
 import * as keptChannels from './kept-channels.mjs';
 import * as largeChannels from './large-channels.mjs';
 import * as longMessages from './long-messages.mjs';
@@ -62,6 +63,7 @@ export const scenarios = [
   keptChannels.desktop,
   keptChannels.phone,
   keptChannels.limit,
+  archives,
   tomorrow.guests,
   tomorrow.accounts,
   accountChannels.everyDevice,

@@ -1,0 +1,141 @@
+// Archives, reopens, lists and opens archived channels.
+
+import { SERVER, keyOf } from '../conversations.js';
+import { explainError, NOT_ANSWERED } from '../error-texts.js';
+import { plainText } from '../formatting.js';
+
+/** @import { ArchivedChannel, Line, Session } from '../types.js' */
+/** @import { HistoryLoader } from '../history/history-loader.js' */
+/** @typedef {{ channels: ArchivedChannel[], total: number, problem: string }} ArchivePage */
+
+/** The code of the standard replies that say that a channel is archived. */
+export const CHANNEL_ARCHIVED = 'CHANNEL_ARCHIVED';
+const ERR_UNKNOWNCOMMAND = '421';
+const UNSUPPORTED = 'This server has no archived channels yet. If it is being upgraded, try again in a few minutes.';
+
+export class Archives {
+  #session;
+  #history;
+  /** @type {object | undefined} The `archive` of the conversation whose details were last requested. */
+  #described;
+
+  /**
+   * @param {Session} session
+   * @param {HistoryLoader} history
+   */
+  constructor(session, history) {
+    this.#session = session;
+    this.#history = history;
+  }
+
+  /**
+   * Returns one page of the archived channels whose name or topic contains the words of `filter`, newest first.
+   * @param {string} filter
+   * @param {number} offset The number of channels to skip.
+   */
+  list(filter, offset) {
+    return this.#request(filter === '' ? [String(offset)] : [String(offset), filter]);
+  }
+
+  /**
+   * Opens an archived channel for reading.
+   * @param {string} name
+   * @returns {Promise<string | undefined>} The problem, if there is one.
+   */
+  async open(name) {
+    const { channels, problem } = await this.#request([name]);
+    if (channels.length === 0) return problem || `${name} is archived, and you may not read it.`;
+    this.show(channels[0]);
+  }
+
+  /** @param {ArchivedChannel} details A channel that the server has just listed. */
+  show(details) {
+    this.#session.dispatch({ type: 'archiveOpened', name: details.name, details });
+    this.#history.loadLatest(keyOf(details.name));
+  }
+
+  /**
+   * Archives a channel. Resolves to the reason if the server refuses, or else to an empty string.
+   * @param {string} name
+   */
+  async archive(name) {
+    const response = await this.#askChanServ('ARCHIVE', name);
+    const buffer = this.#session.state().buffers.get(keyOf(name));
+    return buffer && !buffer.archive ? response : '';
+  }
+
+  /**
+   * Reopens a channel, which the server then joins the user to. Shows ChanServ's response in the channel.
+   * @param {string} name
+   */
+  async reopen(name) {
+    const { dispatch, now } = this.#session;
+    const text = await this.#askChanServ('REOPEN', name);
+    dispatch({ type: 'excerptLeft' });
+    dispatch({ type: 'note', key: keyOf(name), kind: 'info', text, now: now() });
+  }
+
+  /**
+   * Handles the notice that one of the user's channels was archived.
+   * @param {Line} line
+   */
+  noteArchived({ params: [, , name = '', text = ''] }) {
+    const { dispatch, now } = this.#session;
+    dispatch({ type: 'archived', name });
+    dispatch({ type: 'note', key: SERVER, kind: 'info', text, now: now() });
+  }
+
+  /**
+   * Handles the refusal of a JOIN. The channel is opened for reading if the user has asked for it or is viewing it.
+   * @param {string} name
+   * @param {{ isRequested: boolean }} join
+   */
+  async noteJoinRefused(name, { isRequested }) {
+    const { state, dispatch, note } = this.#session;
+    if (!isRequested && state().active !== keyOf(name)) return dispatch({ type: 'archived', name });
+    dispatch({ type: 'joinCancelled', key: keyOf(name) });
+    const problem = await this.open(name);
+    if (problem) note('error', problem);
+  }
+
+  /** Requests the details of a channel that was archived while it was open. Called after every change of the state. */
+  async noteState() {
+    const { state, isOnline, dispatch } = this.#session;
+    const buffer = state().buffers.get(state().active);
+    if (!isOnline()) this.#described = undefined;
+    if (!buffer?.archive || buffer.archive.details || buffer.archive === this.#described || !isOnline()) return;
+    this.#described = buffer.archive;
+    const [details] = (await this.#request([buffer.name])).channels;
+    const isUnchanged = state().buffers.get(keyOf(buffer.name))?.archive === buffer.archive;
+    if (details && isUnchanged) dispatch({ type: 'archived', name: buffer.name, details });
+  }
+
+  /**
+   * @param {string[]} params
+   * @returns {Promise<ArchivePage>}
+   */
+  async #request(params) {
+    const { refusal, batch } = await this.#session.askAsync({ command: 'ARCHIVES', params });
+    const problem = refusal?.code === ERR_UNKNOWNCOMMAND ? UNSUPPORTED : (refusal?.text ?? '');
+    return { channels: batch?.messages.map(readArchive) ?? [], total: Number(batch?.target ?? 0), problem };
+  }
+
+  /**
+   * @param {string} command
+   * @param {string} name
+   * @returns {Promise<string>} The text of the response.
+   */
+  async #askChanServ(command, name) {
+    const response = await this.#session.query({ command: 'CHANSERV', params: [command, name] }, ['NOTICE']);
+    if (!response) return NOT_ANSWERED.text;
+    return explainError(response)?.text ?? plainText(response.params.at(-1) ?? '');
+  }
+}
+
+/**
+ * @param {Line} line An ARCHIVE line.
+ * @returns {ArchivedChannel}
+ */
+function readArchive({ params: [name = '', time = '', archivedBy = '', permission, topic = ''] }) {
+  return { name, archivedAt: Date.parse(time), archivedBy, mayReopen: permission === 'reopen', topic };
+}

@@ -1,0 +1,65 @@
+// Tests closing an incident: archiving its channel, finding it again, and reopening it.
+
+import { registered, signIn } from '../account.mjs';
+import { becomes, reads, settle, withoutRateLimit } from '../messages.mjs';
+import { review } from '../review.mjs';
+
+/** More than the 50 channels of one page. */
+const EARLIER_INCIDENTS = 55;
+
+export const archives = {
+  name: 'archives',
+  title: 'an archived channel leaves the list, can be found, searched and read, and can be reopened',
+  async play(world) {
+    await withoutRateLimit(world);
+    const ben = await registered(world, 'ben', '#lobby');
+    for (let index = 0; index < EARLIER_INCIDENTS; index += 1) {
+      const name = `#inc-${index}`;
+      ben.send(`JOIN ${name}`);
+      ben.send(`TOPIC ${name} :Latency in region ${index}`);
+      ben.send(`PRIVMSG ${name} :the cause was fault${index}x`);
+      ben.send(`CHANSERV ARCHIVE ${name}`);
+      await settle(ben);
+    }
+    (await registered(world, 'ada', '#lobby')).send('QUIT');
+    const ada = await signIn(world, 'ada', { channels: '#lobby' });
+    const { page } = ada;
+
+    await ada.say('/join #outage');
+    await ada.isIn('#outage');
+    await ada.say('/invite ben');
+    await ben.hears(/INVITE ben :?#outage/);
+    ben.send('JOIN #outage');
+    await ada.hasPeople(2);
+    await page.click('#open-channel');
+    await becomes(ada, 'the topic’s restriction', false, () => document.getElementById('restrict-topic').checked);
+    ben.send('TOPIC #outage :Resolved');
+    await reads(ada, '#topic', 'Resolved');
+    await review(world, ada, 'dialog');
+    await page.click('#channel-archive');
+    await ben.hears(/PART #outage :Archived by ada/);
+    await reads(ada, '#archived:not([hidden]) #archived-reopen:not([hidden])', 'Reopen');
+    await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby');
+    await review(world, ada, 'archived');
+    await page.click('#archived-reopen');
+    await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby', 'outage');
+    await ada.say('it is back');
+
+    await ada.say('/search fault3x');
+    await page.click('#search-results .hit');
+    await ada.isIn('#inc-3');
+    await ada.sees('the cause was fault3x');
+
+    await page.click('#open-archives');
+    await reads(ada, '#archives-note', `${EARLIER_INCIDENTS} channels, newest first`);
+    await review(world, ada, 'list');
+    await page.click('#archives-more');
+    await becomes(ada, 'the listed channels', EARLIER_INCIDENTS, () => document.querySelectorAll('#archives-list li').length);
+    await page.write('#archives-query', 'REGION 42');
+    await reads(ada, '#archives-list .option-name', '#inc-42');
+    await page.click('#archives-list button');
+    await ada.sees('the cause was fault42x');
+    await reads(ada, '#archived-reopen:not([hidden])');
+    await review(world, ada, 'read');
+  },
+};

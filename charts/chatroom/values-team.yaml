@@ -34,15 +34,19 @@ mode:
       size: 10Gi                  # twice history.maxBytes, plus space for the log
       retain: Retain              # the volumes outlive a deleted ChatRoom
 node:
+  maxConnectionsPerAddress: 512   # an office shares one address; also raises its quota of new channels
   resources:
     requests: {cpu: 100m, memory: 512Mi}
     limits: {memory: 512Mi}
 chat:
-  motd: "Alerts arrive in #alerts. Create a channel for each incident."
+  motd: "Alerts arrive in #alerts. Create a channel for each incident, and archive it afterwards."
   channels:
     - {name: "#general", topic: Welcome to the team}
     - {name: "#alerts", topic: Alerts from Alertmanager}
   keepChannels: true              # channels that users create stay when everybody has left
+  limits:                         # archived channels count against neither limit
+    channelsPerUser: 500
+    registeredChannelsPerAccount: 500
   accounts:
     secretName: team-accounts     # one key per user; for single sign-on, see docs/sso.md
     required: true

@@ -143,6 +143,7 @@ impl ShardReplayState<'_> {
         let left = || {
             self.events.iter().find_map(|found| match &found.event.kind {
                 EventKind::Parted { channel: left, name, .. }
+                | EventKind::ChannelArchived { channel: left, name, .. }
                 | EventKind::Kicked { channel: left, name, .. } => (*left == channel).then_some(name),
                 _ => None,
             })

@@ -33,7 +33,7 @@ pub enum ConversationKey {
 pub enum Lane {
     /// Text messages. Without `Feature::HistoryLanes`, this lane has all messages.
     Main,
-    /// Reactions, and the notices of redactions.
+    /// Reactions, the notices of redactions, and topic changes.
     Reactions,
     /// The messages that exceeded the [share](crate::history_share::HistoryShare) of their account or
     /// address.

@@ -193,6 +193,10 @@ features! {
     Auditoriums = 7,
     /// A resume reports [no gap](protocol.md#large-channels) for joins and departures that the client would not receive.
     SeparatePresenceGaps = 7,
+    /// History and downloads include [topic changes](protocol.md#topic-changes).
+    TopicHistory = 7,
+    /// A cleanup cannot delete a file that is [being shared](files.md#a-message-that-is-sent-late).
+    FileClaims = 7,
 }
 
 #[cfg(test)]

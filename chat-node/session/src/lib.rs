@@ -67,6 +67,7 @@ mod worker;
 pub use background_jobs::{BackgroundJobs, DeletionRules, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
+pub use commands::file_links::linked_files;
 pub use commands::invite::INVITE_TAG;
 pub use connection::job_owner::JobOwner;
 pub use files::{FileCommandError, FileCommandResult};

@@ -3,16 +3,21 @@
 //! A file is in use while a message from its uploader links to it. The leader finds these links by scanning the
 //! history, so the cleanup is independent of the many ways in which a message can be removed. If the scan fails,
 //! nothing is deleted.
+//!
+//! A message that is sent during the scan claims its files first, which protects them. See `commands/file_links.rs` in
+//! the session layer.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use chat_backup::archive::RoomSnapshot;
+use chat_features::Feature;
 use chat_history::{HistoryError, SegmentStore};
-use chat_log::clock::Clock;
-use chat_session::FileCommandError;
+use chat_log::{clock::Clock, log::RejectReason};
+use chat_session::{FileCommandError, linked_files};
 use chat_state::{
-    command::{FileCommand, FileId},
-    ids::{AccountNumber, ShardId},
+    command::{FileCommand, FileId, UnusedFile},
+    directory::ListedFile,
+    ids::ShardId,
 };
 use contract::files::{Files, PATH};
 use futures::future::join_all;
@@ -28,7 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// frequently restarted nodes still run cleanups, and long enough for the operator to suspend cleanups after a data
 /// loss.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(600);
-/// Time after which the result of a scan is discarded, because an unused file may have been shared since.
+/// Time after which the result of a scan is discarded. Without [`Feature::FileClaims`], this limits the period in which
+/// a newly shared file can be deleted.
 const MAX_SCAN_AGE: Duration = Duration::from_secs(120);
 /// Number of files that are deleted concurrently, and then removed from the file list with one command.
 const BATCH_FILES: usize = 16;
@@ -37,8 +43,14 @@ const BATCH_FILES: usize = 16;
 pub(crate) async fn run(shared_state: Arc<SharedState>) {
     let mut last_attempt_at = Instant::now();
     let mut has_succeeded = false;
+    let mut last_outage_at = None;
     loop {
         sleep(POLL_INTERVAL).await;
+        if let Some(RejectReason::NoQuorum | RejectReason::StoreUnreachable) =
+            shared_state.log.status().read_only
+        {
+            last_outage_at = Some(Instant::now());
+        }
         let config = shared_state.config.borrow().files.clone();
         let Some(config) =
             config.filter(|config| !config.suspend_cleanup && shared_state.log.leadership().is_leader)
@@ -49,8 +61,11 @@ pub(crate) async fn run(shared_state: Arc<SharedState>) {
         adopt_if_confirmed(&shared_state, &config).await;
 
         let interval = config.cleanup_interval.as_duration();
-        let delay = if has_succeeded { interval } else { interval.min(MAX_INITIAL_DELAY) };
-        if last_attempt_at.elapsed() < delay {
+        let initial_delay = interval.min(MAX_INITIAL_DELAY);
+        let delay = if has_succeeded { interval } else { initial_delay };
+        // A message that has waited for the log may have outlasted its claim, so it must be committed before the scan.
+        let follows_outage = last_outage_at.is_some_and(|at| at.elapsed() < initial_delay);
+        if last_attempt_at.elapsed() < delay || follows_outage {
             continue;
         }
         last_attempt_at = Instant::now();
@@ -77,8 +92,8 @@ async fn adopt_if_confirmed(shared_state: &SharedState, config: &Files) {
 }
 
 async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Result<(), String> {
-    let uploaded_before_ms = shared_state.clock.now_ms().saturating_sub(config.cleanup_interval.as_millis());
-    let unused = find_unused_files(shared_state, config, uploaded_before_ms).await?;
+    let used_before_ms = shared_state.clock.now_ms().saturating_sub(config.cleanup_interval.as_millis());
+    let unused = find_unused_files(shared_state, config, used_before_ms).await?;
     if unused.is_empty() {
         return Ok(());
     }
@@ -95,6 +110,7 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
             return result
                 .and(Err("the cleanup ran out of time, and will continue in a few minutes".to_owned()));
         }
+        let batch = mark_deleted(shared_state, batch).await?;
         let mut deleted = Vec::new();
         for (file, outcome) in
             batch.iter().zip(join_all(batch.iter().map(|file| storage.delete(*file))).await)
@@ -113,12 +129,12 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
     result
 }
 
-/// Returns the room's own files that were uploaded before the given time and are not in use.
+/// Returns the room's own files that were last uploaded or claimed before the given time and are not in use.
 async fn find_unused_files(
     shared_state: &SharedState,
     config: &Files,
-    uploaded_before_ms: u64,
-) -> Result<Vec<FileId>, String> {
+    used_before_ms: u64,
+) -> Result<Vec<UnusedFile>, String> {
     // A replica that lags could miss the message that shares a file.
     wait_until_caught_up(shared_state)
         .await
@@ -128,19 +144,20 @@ async fn find_unused_files(
     let segments = Arc::clone(&shared_state.segments);
     let scan = task::spawn_blocking(move || {
         let files = room.directory.files().iter();
-        let old_files =
-            files.filter(|(_, file)| file.owner == owner && file.uploaded_at_ms < uploaded_before_ms);
-        let mut candidates = old_files.map(|(id, file)| (*id, file.uploader)).collect();
+        let old_files = files.filter(|(_, file)| file.owner == owner && file.last_used_ms < used_before_ms);
+        let mut candidates = old_files.map(|(id, file)| (*id, *file)).collect();
         exclude_shared_files(&mut candidates, &room, &segments).map_err(|error| error.to_string())?;
-        Ok(candidates.into_keys().collect())
+        Ok(candidates
+            .into_iter()
+            .map(|(id, file)| UnusedFile { id, last_used_ms: file.last_used_ms })
+            .collect())
     });
     scan.await.map_err(|error| error.to_string())?
 }
 
-/// Removes a file from `candidates` if a message from its uploader links to it. `candidates` maps files to their
-/// uploaders.
+/// Removes a file from `candidates` if a message from its uploader links to it.
 fn exclude_shared_files(
-    candidates: &mut BTreeMap<FileId, AccountNumber>,
+    candidates: &mut BTreeMap<FileId, ListedFile>,
     room: &RoomSnapshot,
     segments: &SegmentStore,
 ) -> Result<(), HistoryError> {
@@ -152,7 +169,7 @@ fn exclude_shared_files(
             let Some((_, message)) = record.message().filter(|_| record.is_text()) else { return };
             let Some(author) = message.author() else { return };
             for file in linked_files(&message.text) {
-                if candidates.get(&file) == Some(&author.number) {
+                if candidates.get(&file).is_some_and(|listed| listed.uploader == author.number) {
                     candidates.remove(&file);
                 }
             }
@@ -161,36 +178,28 @@ fn exclude_shared_files(
     Ok(())
 }
 
-/// Returns the files that a message links to. The host is ignored, because a room's URL can change.
-fn linked_files(text: &str) -> Vec<FileId> {
-    // In a multiline message, CR marks the point at which a long line was split.
-    let text = text.replace('\r', "");
-    let parse_id =
-        |after_path: &str| FileId::parse(after_path.strip_prefix('/')?.get(..FileId::TEXT_LENGTH)?);
-    text.split(PATH).skip(1).filter_map(parse_id).collect()
+/// Marks the files as deleted, except for those that were claimed since the scan. Returns the files whose content may
+/// be deleted. Without [`Feature::FileClaims`], nothing is marked and all files are returned.
+async fn mark_deleted(shared_state: &SharedState, files: &[UnusedFile]) -> Result<Vec<FileId>, String> {
+    let mut ids: Vec<FileId> = files.iter().map(|file| file.id).collect();
+    if !shared_state.state_summary().feature_level.supports(Feature::FileClaims) {
+        return Ok(ids);
+    }
+    commit(shared_state, FileCommand::MarkDeleted { files: files.to_vec() }).await?;
+    let marked = shared_state.worker_pool.call(move |worker, _| {
+        ids.retain(|id| worker.directory().files().uploader_of_deleted(*id).is_some());
+        ids
+    });
+    marked.await.ok_or_else(|| "the node is stopping".to_owned())
 }
 
 async fn commit(shared_state: &SharedState, command: FileCommand) -> Result<(), String> {
     shared_state.worker_pool.commit_file_command(command).await.map_err(|error| match error {
         FileCommandError::Unavailable(reason) => reason,
-        // This is unexpected, because the file list accepts `Remove` and `Adopt` unconditionally.
+        // This is unexpected, because the file list accepts the cleanup's commands unconditionally.
         FileCommandError::Refused(refusal) => format!(
             "the room's list of files was not updated (code {refusal:?}). The cleanup will be retried. If this \
              error persists, report it as a bug"
         ),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn links_are_found_in_markup_and_across_split_lines() {
-        let [first, second] = [FileId([0x0a; 16]), FileId([0xb1; 16])];
-        let text = format!(
-            "[a](https://files.example/files/{first}/files.png), http://b/fi\rles/{second} /files/図{first}"
-        );
-        assert_eq!(linked_files(&text), [first, second]);
-    }
 }

@@ -12,7 +12,7 @@ use chat_state::{
         HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank,
         MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel,
         OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause,
-        SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey,
+        SignInProof, SignedIn, Target, TokenHash, UnusedFile, UserModes, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -246,6 +246,8 @@ fn add_file_samples(list: &mut SampleList) {
         FileCommand::Complete { file, bytes: 2 },
         FileCommand::Remove { files: vec![file] },
         FileCommand::Adopt { owner },
+        FileCommand::Claim { files: vec![file] },
+        FileCommand::MarkDeleted { files: vec![UnusedFile { id: file, last_used_ms: 5 }] },
     ];
     list.add_variants("file-command", commands);
 }
@@ -420,6 +422,7 @@ fn channel_commands() -> Vec<ChannelCommand> {
             prefix: "ann!~a@host".into(),
             cause: QuitCause::Deliberate,
         },
+        ChannelCommand::SetTopic { channel, message: message() },
     ]
 }
 
@@ -503,7 +506,13 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     );
     list.add_variants(
         "message-kind",
-        vec![MessageKind::Privmsg, MessageKind::Notice, MessageKind::Tagmsg, MessageKind::Redact],
+        vec![
+            MessageKind::Privmsg,
+            MessageKind::Notice,
+            MessageKind::Tagmsg,
+            MessageKind::Redact,
+            MessageKind::Topic,
+        ],
     );
     let (silence, mute) = (Preference::Silence("~a:bob".into()), Preference::Mute("#lounge".into()));
     list.add_variants(

@@ -285,6 +285,7 @@ impl ExpectedEventCollector<'_> {
         let verb = match message.kind {
             MessageKind::Privmsg => "PRIVMSG",
             MessageKind::Notice => "NOTICE",
+            MessageKind::Topic => "TOPIC",
             MessageKind::Tagmsg | MessageKind::Redact => return,
         };
         let is_visible = match target {
@@ -299,7 +300,8 @@ impl ExpectedEventCollector<'_> {
             // both.
             return;
         }
-        let is_visible = if own { self.session.capabilities.echo } else { is_visible };
+        let is_echo = own && message.kind.is_text();
+        let is_visible = if is_echo { self.session.capabilities.echo } else { is_visible };
         if is_visible {
             let recipient = match target {
                 Target::Channel { min_rank: None, .. } => name.to_owned(),

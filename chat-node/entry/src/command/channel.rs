@@ -260,6 +260,11 @@ pub enum ChannelCommand {
         prefix: Arc<str>,
         cause: QuitCause,
     },
+    /// Replaces `Topic`, which does not store the change in history. `message` has the kind `Topic`.
+    SetTopic {
+        channel: ChannelId,
+        message: Arc<Message>,
+    },
 }
 
 impl ChannelCommand {
@@ -277,6 +282,9 @@ impl ChannelCommand {
     /// Returns the feature that added this command, or `None` if every feature level has the command.
     pub(super) fn required_feature(&self) -> Option<Feature> {
         match self {
+            Self::AsServerOperator(command) if matches!(**command, Self::SetTopic { .. }) => {
+                Some(Feature::TopicHistory)
+            }
             Self::AsServerOperator(command) if command.keeps_channel() => Some(Feature::KeptChannels),
             Self::AsServerOperator(command) if command.uses_account_numbers() => {
                 Some(Feature::AccountOwnership)
@@ -312,6 +320,7 @@ impl ChannelCommand {
             | Self::RemoveAccount { .. } => Some(Feature::AccountOwnership),
             Self::PartAccount { .. } => Some(Feature::AccountChannels),
             Self::Redact { .. } => Some(Feature::RichMessages),
+            Self::SetTopic { .. } => Some(Feature::TopicHistory),
             Self::DropMessageIds { .. } => Some(Feature::MessageIdCleanup),
             Self::RemoveUser { .. } => Some(Feature::QuitCauses),
             Self::PostHookMessage(_) => Some(Feature::Webhooks),

@@ -50,6 +50,20 @@ pub enum FileCommand {
     Remove { files: Vec<FileId> },
     /// Makes `owner` the owner of all files.
     Adopt { owner: FileOwner },
+    /// Marks files as used now, because their uploader is about to send a message that links to them. Files that are
+    /// marked as deleted are skipped.
+    Claim { files: Vec<FileId> },
+    /// Marks files as deleted, before their content is deleted. A file is skipped if it was claimed after the cleanup
+    /// found it unused.
+    MarkDeleted { files: Vec<UnusedFile> },
+}
+
+/// A file to which a cleanup has found no link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnusedFile {
+    pub id: FileId,
+    /// The time of the file's last use in the state that the cleanup scanned, in Unix milliseconds.
+    pub last_used_ms: u64,
 }
 
 /// A request for storage space. It includes the limits, because the state machine reads no configuration.

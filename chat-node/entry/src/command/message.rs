@@ -111,6 +111,9 @@ pub enum MessageKind {
     /// Announces that an earlier message was deleted. Used only in
     /// [`ChannelCommand::Redact`](super::ChannelCommand::Redact).
     Redact,
+    /// Records a change of a channel's topic. The text is the new topic, and is empty if the topic was removed. Used
+    /// only in [`ChannelCommand::SetTopic`](super::ChannelCommand::SetTopic).
+    Topic,
 }
 
 impl MessageKind {

@@ -26,7 +26,7 @@ pub use self::{
         Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,
     },
     disconnect::{DisconnectAction, QuitCause},
-    file::{FileCommand, FileId, FileOwner, FileReservation},
+    file::{FileCommand, FileId, FileOwner, FileReservation, UnusedFile},
     hook::{HookMessage, HookRate, IdempotencyKey},
     identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
     memory_shortage::MemoryShortage,
@@ -427,6 +427,9 @@ impl DirectoryCommand {
                 Some(Feature::NotificationLevels)
             }
             Self::SetPreference { .. } => Some(Feature::Preferences),
+            Self::File(FileCommand::Claim { .. } | FileCommand::MarkDeleted { .. }) => {
+                Some(Feature::FileClaims)
+            }
             Self::File(_) => Some(Feature::Files),
             Self::Push(_) => Some(Feature::Push),
             Self::SignOutAllUsers => Some(Feature::SignOutAllUsers),

@@ -6,9 +6,9 @@ use chat_features::Feature;
 use chat_protocol::{Capability, Line, casemap, name, numeric};
 use chat_state::{
     channels::Channel,
-    command::{ChannelCommand, ChannelFlag, Command},
+    command::{ChannelCommand, ChannelFlag, Command, Message, MessageKind, Target},
     directory::Account,
-    ids::{ShardId, UserId},
+    ids::{ChannelId, ShardId, UserId},
 };
 
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
         channel_info::send_channel_info,
         channel_service::registration::{charge_registration, require_kept_channels},
         long_reply::names_reply_capacity,
+        message::attribution_for,
         names::{send_implicit_names, typical_entry_bytes},
         params::{check_member_or_server_operator, check_membership, require_channel, split_unique_names},
         read_marker::send_read_marker,
@@ -208,12 +209,34 @@ pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) {
             let limit = usize::from(cx.room.replicas.directory().settings().limits.topic_length);
             let topic = name::truncate(text, limit).to_owned();
             let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
-            let command = ChannelCommand::Topic { channel: channel.id, topic, prefix };
+            let command = topic_command(cx, channel.id, topic, prefix);
             let command = cx.room.with_operator_privileges(cx.identity, command);
             let kind = PendingKind::Topic { name: channel.name.to_string() };
             cx.propose(channel.id.shard, Command::Channel(command), kind);
         }
     }
+}
+
+/// Returns the command that sets a topic. It also stores the change in history if the feature level allows that.
+fn topic_command(
+    cx: &CommandContext<'_>,
+    channel: ChannelId,
+    topic: String,
+    prefix: Arc<str>,
+) -> ChannelCommand {
+    if !cx.room.replicas.shard(channel.shard).level().supports(Feature::TopicHistory) {
+        return ChannelCommand::Topic { channel, topic, prefix };
+    }
+    let message = Message {
+        kind: MessageKind::Topic,
+        prefix,
+        to_nick: String::new(),
+        text: topic,
+        tags: String::new(),
+        id: None,
+        attribution: attribution_for(cx, channel.shard, &Target::Channel { channel, min_rank: None }),
+    };
+    ChannelCommand::SetTopic { channel, message: Arc::new(message) }
 }
 
 fn show_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) {

@@ -1,6 +1,6 @@
 //! The message commands PRIVMSG, NOTICE and TAGMSG.
 
-use std::sync::Arc;
+use std::{mem, ops::ControlFlow, sync::Arc};
 
 use chat_features::Feature;
 use chat_protocol::{Capability, Line, Numeric, Tags, multiline::MultilineError, name, numeric};
@@ -16,8 +16,8 @@ use smallvec::SmallVec;
 use crate::{
     clients::context::CommandContext,
     commands::{
-        channel_service::handle_chanserv, multiline::reject_batch, nick_service::handle_nickserv,
-        preferences::blocked_sender_error,
+        channel_service::handle_chanserv, file_links::claim_linked_files, multiline::reject_batch,
+        nick_service::handle_nickserv, preferences::blocked_sender_error,
     },
     connection::pending_commands::PendingKind,
     fixed_limits::MAX_TARGETS,
@@ -88,6 +88,7 @@ pub(super) fn send_message(
     sent_tags: Tags<'_>,
 ) -> LineOutcome {
     let verb = verb(kind);
+    let are_files_claimed = mem::take(&mut cx.connection_mut().commands.are_files_claimed);
     let tags = if cx.connection().has(Capability::MessageTags) {
         sent_tags.client_only_raw()
     } else {
@@ -140,7 +141,8 @@ pub(super) fn send_message(
     if !cx.check_log_writable(verb) {
         return LineOutcome::Done;
     }
-    let flow = send_to_targets(cx, &raw_targets, &MessageContent { kind, text, tags: &tags, id: message_id });
+    let draft = MessageContent { kind, text, tags: &tags, id: message_id, are_files_claimed };
+    let flow = send_to_targets(cx, &raw_targets, &draft);
     if flow == LineOutcome::Done {
         let bytes = text.len() + tags.len();
         cx.connection_mut().rate_limit.charge_for_size(bytes, line_count, raw_targets.len());
@@ -202,6 +204,11 @@ fn send_to_targets(
     if !cx.ensure_shard_access(&shards) {
         return LineOutcome::Wait;
     }
+    if !shards.is_empty()
+        && let ControlFlow::Break(outcome) = claim_linked_files(cx, draft)
+    {
+        return outcome;
+    }
     for recipient in found {
         match recipient {
             Ok(recipient) => propose_message(cx, recipient, draft),
@@ -259,7 +266,9 @@ fn propose_message(cx: &mut CommandContext<'_>, recipient: Recipient, draft: &Me
 pub(super) fn send_notice_as_user(cx: &mut CommandContext<'_>, recipient: &str, text: &str, tags: &str) {
     let replicas = &cx.room.replicas;
     if let Some(recipient) = resolve_recipient(replicas, recipient, true) {
-        propose_message(cx, recipient, &MessageContent { kind: MessageKind::Notice, text, tags, id: None });
+        let draft =
+            MessageContent { kind: MessageKind::Notice, text, tags, id: None, are_files_claimed: false };
+        propose_message(cx, recipient, &draft);
     }
 }
 
@@ -345,11 +354,13 @@ fn resolve_recipient(replicas: &Replicas, written: &str, has_mailboxes: bool) ->
 }
 
 /// The content of a message as the client sent it, shared by all of its targets.
-struct MessageContent<'a> {
-    kind: MessageKind,
-    text: &'a str,
+pub(super) struct MessageContent<'a> {
+    pub(super) kind: MessageKind,
+    pub(super) text: &'a str,
     tags: &'a str,
-    id: Option<u64>,
+    pub(super) id: Option<u64>,
+    /// Whether an earlier attempt to run the command has claimed the files that `text` links to.
+    pub(super) are_files_claimed: bool,
 }
 
 impl MessageContent<'_> {

@@ -7,6 +7,7 @@ pub(crate) mod channel;
 pub(crate) mod channel_info;
 pub(crate) mod channel_service;
 pub(crate) mod feature_tokens;
+pub(crate) mod file_links;
 pub(crate) mod invite;
 pub(crate) mod kick;
 pub(crate) mod list;

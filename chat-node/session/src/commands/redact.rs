@@ -50,7 +50,7 @@ pub(crate) fn handle_redact(
     };
     let query: Query = replicas
         .history_query(parts, PageRange::Only(position), 1)
-        .with_filter(RecordFilter { reactions: true, redactions: false });
+        .with_filter(RecordFilter { redactions: false, ..RecordFilter::ALL });
     if !is_read && !cx.ensure_shard_access(&[shard]) {
         return LineOutcome::Wait;
     }

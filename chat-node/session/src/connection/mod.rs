@@ -138,7 +138,7 @@ impl Connection {
 
     /// Returns whether the client's own messages of this kind are echoed back to it.
     pub(crate) fn gets_echo(&self, kind: MessageKind) -> bool {
-        self.has(Capability::EchoMessage) || kind == MessageKind::Redact
+        self.has(Capability::EchoMessage) || matches!(kind, MessageKind::Redact | MessageKind::Topic)
     }
 
     /// Returns the connection's user and session. Returns `None` during registration, and while a resumed

@@ -23,6 +23,8 @@ pub(crate) struct RunningCommands {
     /// The stored message that a pending REDACT command refers to. The command waits for this history lookup,
     /// and is then run again.
     pub(crate) redact_lookup: Option<Box<QueryResult>>,
+    /// Whether the files of the message that waits to be run again have been claimed.
+    pub(crate) are_files_claimed: bool,
 }
 
 /// A client's command that has been submitted to the log but not applied yet.
@@ -112,6 +114,8 @@ pub(crate) enum PendingKind {
     /// Creation of a mailbox: a placeholder user that receives direct messages for an offline account. The
     /// client's message is sent again once the mailbox exists.
     OpenMailbox,
+    /// A claim of the files that a message links to. The client's message is run again afterwards.
+    ClaimFiles,
     ServerOperator,
     Kill {
         nick: String,
@@ -195,7 +199,7 @@ impl PendingKind {
             Self::Nick { .. } => "NICK",
             Self::Away => "AWAY",
             Self::RealName => "SETNAME",
-            Self::Reach | Self::OpenMailbox => "*",
+            Self::Reach | Self::OpenMailbox | Self::ClaimFiles => "*",
             Self::RememberDevice(_) => "SIGNIN",
             Self::SignOut => "SIGNOUT",
             Self::ConfirmToken => "RESUME",
@@ -241,6 +245,7 @@ impl PendingKind {
             | Self::RememberDevice(_)
             | Self::SignOut
             | Self::OpenMailbox
+            | Self::ClaimFiles
             | Self::ConfirmToken
             | Self::WebPush { .. }
             | Self::Quit => "*",

@@ -215,7 +215,9 @@ impl Delivery {
             );
         }
         let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
-        clients.counters.committed_messages += 1;
+        if message.kind != MessageKind::Topic {
+            clients.counters.committed_messages += 1;
+        }
         self.log_burst(room, event);
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), Body::Message { kind: MessageKind::Privmsg, target, .. }) = (away, echo) {

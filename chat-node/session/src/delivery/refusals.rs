@@ -179,7 +179,10 @@ pub(crate) fn reply_refusal(
             reply_message_id_refusal(&mut cx, shard, kind, refusal);
         }
         Refusal::StaleSession | Refusal::UnknownUser => clients.close(room, id, CloseReason::SessionGone),
-        _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
+        _ if matches!(
+            kind,
+            PendingKind::RememberDevice(_) | PendingKind::OpenMailbox | PendingKind::ClaimFiles
+        ) => {}
         Refusal::Gap { .. } | Refusal::UnknownNode if *kind == PendingKind::ConfirmToken => {
             cx.connection_mut().resume.token_confirmation = Some(TokenConfirmation::Rejected);
         }
@@ -212,6 +215,8 @@ pub(crate) fn fail_session_request(
         }
         // No error is needed: the client signs in with its password again next time.
         PendingKind::RememberDevice(_) => {}
+        // The message has not been proposed. Running it again repeats the claim, or reports that the log is read-only.
+        PendingKind::ClaimFiles if reject_reason.is_none() => {}
         kind => match reject_reason {
             Some(reason) => {
                 let context = match kind {

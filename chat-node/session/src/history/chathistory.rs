@@ -122,6 +122,7 @@ pub(super) fn history_filter(cx: &CommandContext<'_>) -> RecordFilter {
     RecordFilter {
         reactions: connection.has(Capability::EventPlayback) && connection.has(Capability::MessageTags),
         redactions: connection.has(Capability::Redaction),
+        topics: connection.has(Capability::EventPlayback),
     }
 }
 

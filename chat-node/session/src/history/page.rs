@@ -1,4 +1,5 @@
-//! Builds the response to a CHATHISTORY query from a page of texts, reactions and redactions.
+//! Builds the response to a CHATHISTORY query from a page of texts, reactions and redactions. A topic change counts
+//! as a text.
 //!
 //! A page that is too large is shortened at the end that is farthest from the query's anchor, so that the next
 //! page continues without a gap. The exception is a flood of reactions, which would leave too few texts. The
@@ -70,7 +71,8 @@ fn encode_page<Who>(
     let mut order: Vec<usize> = (0..records.len()).collect();
     order.sort_by_key(|index| index.abs_diff(origin));
     let max_reaction_bytes = cx.room.config.limits.max_waiting_output / REACTION_BYTES_DIVISOR;
-    let mut required_texts = records.iter().filter(|record| record.is_text()).count().min(MIN_PAGE_TEXTS);
+    let mut required_texts =
+        records.iter().filter(|record| record.counts_against_page_limit()).count().min(MIN_PAGE_TEXTS);
     let mut capacity = cx.reply_capacity();
     let (mut reactions, mut reaction_bytes, mut redactions) = (0, 0, 0);
     let mut page = EncodedPage::default();
@@ -96,7 +98,7 @@ fn encode_page<Who>(
         if is_reaction {
             reactions += 1;
             reaction_bytes += bytes;
-        } else if record.is_text() {
+        } else if record.counts_against_page_limit() {
             required_texts = required_texts.saturating_sub(1);
         } else {
             redactions += 1;

@@ -192,7 +192,7 @@ impl Body<'_> {
             Self::SetName { .. } => Some(Capability::SetName),
             Self::Account { .. } => Some(Capability::AccountNotify),
             Self::Message { kind: MessageKind::Tagmsg, .. } => Some(Capability::MessageTags),
-            // The removal of a reaction has no NOTICE fallback.
+            // The removal of a reaction or a topic change has no NOTICE fallback.
             Self::Message { kind: MessageKind::Redact, tags, .. } if Redaction::decode(tags).is_reaction => {
                 Some(Capability::Redaction)
             }
@@ -370,6 +370,7 @@ pub(crate) fn verb(kind: MessageKind) -> &'static str {
         MessageKind::Notice => "NOTICE",
         MessageKind::Tagmsg => "TAGMSG",
         MessageKind::Redact => "REDACT",
+        MessageKind::Topic => "TOPIC",
     }
 }
 

@@ -126,6 +126,10 @@ impl Worker {
         }
         if is_from_this_node && let Command::Directory(DirectoryCommand::File(command)) = &proposal.command {
             self.files.on_outcome(command, &outcome);
+            if let (Some(requester), Outcome::Applied(_)) = (&requester, &outcome) {
+                // The only file command of a client is the claim for its next message.
+                self.clients.connections.get_mut(requester.id).commands.are_files_claimed = true;
+            }
         }
         let is_parked = self.registrations.park_nick_request(
             &self.room,

@@ -3,6 +3,7 @@
 
 mod backlog;
 mod broadcasts;
+mod files;
 mod harness;
 mod history_pages;
 mod hooks;

@@ -206,6 +206,9 @@ impl ChannelShard {
             ChannelCommand::Topic { channel, topic, prefix } => {
                 self.apply_topic(user, *channel, topic, prefix, authority)
             }
+            ChannelCommand::SetTopic { channel, message } => {
+                self.apply_stored_topic(origin, *channel, message, authority)
+            }
             ChannelCommand::Kick { channel, target, target_nick, reason, prefix } => {
                 self.kick(user, *channel, (*target, target_nick), reason, prefix, authority)
             }

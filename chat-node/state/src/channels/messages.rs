@@ -41,7 +41,8 @@ impl ChannelShard {
         target: &Target,
         message: &Arc<Message>,
     ) -> Result<EventKind, Refusal> {
-        if message.kind == MessageKind::Redact || (message.kind.is_text() && message.text.is_empty()) {
+        let has_own_command = matches!(message.kind, MessageKind::Redact | MessageKind::Topic);
+        if has_own_command || (message.kind.is_text() && message.text.is_empty()) {
             return Err(Refusal::Malformed);
         }
         // Check for a duplicate first, because the other checks may have different results than when the
@@ -203,6 +204,29 @@ impl ChannelShard {
             }
             _ => ConversationKey::for_message(sender, target, message),
         }
+    }
+
+    /// Sets the topic like [`Self::apply_topic`], but reports the change as a message. The change is therefore
+    /// stored, limited and erased like any other message.
+    pub(super) fn apply_stored_topic(
+        &mut self,
+        Origin { user, session, .. }: Origin,
+        channel: ChannelId,
+        message: &Message,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        if message.kind != MessageKind::Topic {
+            return Err(Refusal::Malformed);
+        }
+        if message.author().is_some_and(|author| self.is_account_erased(author.number)) {
+            return Err(Refusal::CannotSend);
+        }
+        let changed = self.apply_topic(user, channel, &message.text, &message.prefix, authority)?;
+        let EventKind::TopicChanged { name, topic, .. } = changed else { return Ok(changed) };
+        let target = Target::Channel { channel, min_rank: None };
+        let message = Arc::new(Message { text: topic, ..message.clone() });
+        let number = self.next_message_number(user, &target, &message);
+        Ok(EventKind::Message { target, name, message, number, session })
     }
 
     pub(super) fn apply_topic(

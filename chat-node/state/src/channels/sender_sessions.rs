@@ -133,6 +133,7 @@ pub(crate) fn message_digest(target: &Target, message: &Message) -> u64 {
         MessageKind::Notice => 2,
         MessageKind::Tagmsg => 3,
         MessageKind::Redact => 4,
+        MessageKind::Topic => 5,
     }]);
     update(&(message.text.len() as u64).to_le_bytes());
     update(message.text.as_bytes());

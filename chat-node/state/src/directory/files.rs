@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    command::{FileCommand, FileId, FileOwner, FileReservation},
+    command::{FileCommand, FileId, FileOwner, FileReservation, UnusedFile},
     ids::{AccountNumber, Lineage},
     outcome::Refusal,
     shared_map::SharedMap,
@@ -16,14 +16,17 @@ use crate::{
 const MIN_CHARGED_BYTES: u64 = 64 << 10;
 /// Maximum number of files in a room. Each takes about 50 bytes in every replica.
 pub const MAX_FILES: usize = 1_000_000;
+/// Number of most recently deleted files that are remembered. Older ones are forgotten in bulk when there are twice as
+/// many.
+const REMEMBERED_DELETIONS: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedFile {
     pub uploader: AccountNumber,
     pub owner: FileOwner,
-    /// The time at which the upload completed, in Unix milliseconds. For an unfinished upload, this is the start
-    /// time.
-    pub uploaded_at_ms: u64,
+    /// The time at which the upload started, the upload completed or the file was claimed, whichever is latest, in
+    /// Unix milliseconds.
+    pub last_used_ms: u64,
     /// The size that counts against the quotas.
     charged_bytes: u64,
 }
@@ -34,6 +37,35 @@ pub struct FileList {
     files: SharedMap<FileId, ListedFile>,
     bytes_by_uploader: SharedMap<AccountNumber, u64>,
     totals: FileTotals,
+    /// A snapshot stores this field separately, because a later feature level added it.
+    #[serde(skip)]
+    pub(super) deleted: DeletedFiles,
+}
+
+/// The files that cleanups have recently deleted, or are deleting.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct DeletedFiles {
+    files: SharedMap<FileId, DeletedFile>,
+    /// The number of deletions so far.
+    count: usize,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct DeletedFile {
+    uploader: AccountNumber,
+    /// The sequence number of the deletion, starting at 1.
+    number: usize,
+}
+
+impl DeletedFiles {
+    fn insert(&mut self, id: FileId, uploader: AccountNumber) {
+        self.count += 1;
+        self.files.insert(id, DeletedFile { uploader, number: self.count });
+        if self.files.len() >= 2 * REMEMBERED_DELETIONS {
+            let forgotten_through = self.count - REMEMBERED_DELETIONS;
+            self.files.retain(|_, file| file.number > forgotten_through);
+        }
+    }
 }
 
 /// The totals of a [`FileList`].
@@ -69,6 +101,15 @@ impl FileTotals {
 impl FileList {
     pub fn iter(&self) -> impl Iterator<Item = (&FileId, &ListedFile)> {
         self.files.iter()
+    }
+
+    pub fn get(&self, id: FileId) -> Option<&ListedFile> {
+        self.files.get(&id)
+    }
+
+    /// Returns the uploader of a file that a cleanup has recently deleted, or is deleting.
+    pub fn uploader_of_deleted(&self, id: FileId) -> Option<AccountNumber> {
+        self.deleted.files.get(&id).map(|file| file.uploader)
     }
 
     pub fn totals(&self) -> &FileTotals {
@@ -116,12 +157,15 @@ impl FileList {
                 }
                 self.check_quotas(reservation)?;
                 let charged_bytes = bytes.max(MIN_CHARGED_BYTES);
-                self.insert(file, ListedFile { uploader, owner, uploaded_at_ms: now_ms, charged_bytes });
+                self.insert(file, ListedFile { uploader, owner, last_used_ms: now_ms, charged_bytes });
             }
             FileCommand::Complete { file, bytes } => {
+                if self.deleted.files.contains_key(file) {
+                    return Err(Refusal::NoChange);
+                }
                 let reserved = self.remove(*file).ok_or(Refusal::NoChange)?;
                 let charged_bytes = (*bytes).max(MIN_CHARGED_BYTES).min(reserved.charged_bytes);
-                self.insert(*file, ListedFile { uploaded_at_ms: now_ms, charged_bytes, ..reserved });
+                self.insert(*file, ListedFile { last_used_ms: now_ms, charged_bytes, ..reserved });
             }
             FileCommand::Remove { files } => {
                 for file in files {
@@ -131,6 +175,21 @@ impl FileList {
             FileCommand::Adopt { owner } => {
                 self.files.update_entries(|_, file| file.owner = *owner);
                 self.totals.count_by_owner = [(*owner, self.files.len() as u64)].into();
+            }
+            FileCommand::Claim { files } => {
+                for id in files.iter().filter(|id| !self.deleted.files.contains_key(*id)) {
+                    if let Some(file) = self.files.get_mut(id) {
+                        // The time must change even if the clock has not advanced, so that `MarkDeleted` sees the claim.
+                        file.last_used_ms = now_ms.max(file.last_used_ms.saturating_add(1));
+                    }
+                }
+            }
+            FileCommand::MarkDeleted { files } => {
+                for UnusedFile { id, last_used_ms } in files {
+                    if let Some(file) = self.files.get(id).filter(|file| file.last_used_ms == *last_used_ms) {
+                        self.deleted.insert(*id, file.uploader);
+                    }
+                }
             }
         }
         Ok(())
@@ -153,5 +212,21 @@ impl FileList {
         self.totals.bytes -= file.charged_bytes;
         self.totals.count_by_owner.entry(file.owner).and_modify(|count| *count -= 1);
         Some(file)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_deletions_are_remembered() {
+        let id = |number: usize| FileId((number as u128).to_be_bytes());
+        let mut deleted = DeletedFiles::default();
+        for number in 1..=2 * REMEMBERED_DELETIONS {
+            deleted.insert(id(number), AccountNumber(1));
+        }
+        assert_eq!(deleted.files.len(), REMEMBERED_DELETIONS);
+        assert_eq!(deleted.files.keys().next(), Some(&id(REMEMBERED_DELETIONS + 1)));
     }
 }

@@ -130,6 +130,9 @@ impl Snapshot {
         if self.level().supports(Feature::Push) {
             encode_extension(&mut bytes, &self.accounts.push);
         }
+        if self.level().supports(Feature::FileClaims) {
+            encode_extension(&mut bytes, &self.files.deleted);
+        }
         if self.level().supports(Feature::Provenance) {
             encode_extension(&mut bytes, &(&self.state.common.user_changes, &self.restores));
         }
@@ -184,8 +187,9 @@ impl Directory {
         let away;
         (accounts.numbers, away) = decode_extension(level.supports(Feature::AccountOwnership), &mut added)?;
         let preferences = decode_extension(level.supports(Feature::Preferences), &mut added)?;
-        let files: FileList = decode_extension(level.supports(Feature::Files), &mut added)?;
+        let mut files: FileList = decode_extension(level.supports(Feature::Files), &mut added)?;
         accounts.push = decode_extension(level.supports(Feature::Push), &mut added)?;
+        files.deleted = decode_extension(level.supports(Feature::FileClaims), &mut added)?;
         let restores;
         (state.common.user_changes, restores) =
             decode_extension(level.supports(Feature::Provenance), &mut added)?;

@@ -50,6 +50,18 @@ fn a_file_lasts_until_its_uploaders_last_message_with_it_is_redacted() {
 
 #[test]
 #[ignore = "slow"]
+fn a_message_that_is_sent_after_the_cleanup_is_rejected() {
+    let (room, mut ann) = Standalone::start(&files_yaml(""));
+    let late = upload_note(&room.node, "late");
+    room.reload(&files_yaml(FAST_CLEANUP));
+    assert_cleanup_keeps(&room.node, &[]);
+    ann.send("CAP REQ standard-replies");
+    ann.send(&format!("PRIVMSG #lounge :{}", late.url));
+    ann.wait(&format!("FAIL PRIVMSG FILE_DELETED * {}", late.id()));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_file_is_deleted_with_its_channel_or_its_erased_account() {
     let (room, mut ann) = Standalone::start(&files_yaml(""));
     let node = &room.node;

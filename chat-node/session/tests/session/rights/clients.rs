@@ -86,6 +86,10 @@ impl Received {
     }
 
     pub(crate) fn message(&self) -> Option<MessageNumber> {
+        // RPL_TOPIC has the channel's current topic, which outlasts the stored change.
+        if self.params_after("332", &[]).is_some() {
+            return None;
+        }
         let reaction = || self.0.split_once("+draft/react=")?.1.split(' ').next();
         self.0
             .rsplit_once(" :message ")
@@ -249,6 +253,7 @@ impl Clients {
                 "BATCH -b".to_owned(),
             ],
             Form::Reaction => vec![format!("@+reply=1.0-1;+draft/react={message} TAGMSG {target}")],
+            Form::Topic => vec![format!("TOPIC {target} :message {message} @here")],
             Form::Line | Form::Generated => vec![text],
         };
         lines.iter().for_each(|line| self.send(device, line));

@@ -100,7 +100,8 @@ impl Run {
         if pagings.is_empty() {
             return Ok(());
         }
-        let (texts, reactions) = expected.iter().copied().partition(|number| self.model.is_text(*number));
+        let texts = expected.iter().copied().filter(|number| self.model.is_text(*number)).collect();
+        let reactions = expected.iter().copied().filter(|number| self.model.is_reaction(*number)).collect();
         self.search(device, &format!("text=message;in={target}"), &texts)?;
         // All reactions of the model refer to this msgid.
         self.search(device, &format!("chatroom.dev/refers-to=1.0-1;in={target}"), &reactions)

@@ -122,6 +122,8 @@ pub(crate) enum Form {
     Line,
     Multiline,
     Reaction,
+    /// A change of a channel's topic, which history stores like a message.
+    Topic,
     /// A message that the server generates on a user's behalf, for a redaction or an invitation of an account.
     Generated,
 }

@@ -215,16 +215,18 @@ pub enum Direction {
     Backward,
 }
 
-/// Selects whether a history query returns reactions and redactions. Text messages are always returned.
+/// Selects whether a history query returns reactions, redactions and topic changes. Text messages are always
+/// returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFilter {
     pub reactions: bool,
     pub redactions: bool,
+    pub topics: bool,
 }
 
 impl RecordFilter {
-    pub const ALL: Self = Self { reactions: true, redactions: true };
-    pub const NONE: Self = Self { reactions: false, redactions: false };
+    pub const ALL: Self = Self { reactions: true, redactions: true, topics: true };
+    pub const NONE: Self = Self { reactions: false, redactions: false, topics: false };
 
     /// Returns whether `lane` can contain messages that this filter selects.
     pub(super) fn includes_lane(self, lane: Lane) -> bool {
@@ -236,6 +238,7 @@ impl RecordFilter {
             MessageKind::Privmsg | MessageKind::Notice => true,
             MessageKind::Tagmsg => self.reactions,
             MessageKind::Redact => self.redactions,
+            MessageKind::Topic => self.topics,
         }
     }
 }

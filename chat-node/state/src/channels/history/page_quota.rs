@@ -1,4 +1,4 @@
-//! Counts the records of a history page, and decides when the page is full.
+//! Counts the records of a history page, and decides when the page is full. A topic change counts as a text.
 
 use super::{Direction, Record};
 use crate::command::MessageKind;
@@ -65,11 +65,15 @@ impl PageQuota {
 /// Shortens `page`, which is in reading order, to `limit` texts. Reactions and redactions stay with the text
 /// that was sent before them.
 pub(super) fn truncate_to_texts(page: &mut Vec<Record>, limit: usize, direction: Direction) {
-    let Some(first_excess) = (0..page.len()).filter(|index| page[*index].is_text()).nth(limit) else {
+    let Some(first_excess) =
+        (0..page.len()).filter(|index| page[*index].counts_against_page_limit()).nth(limit)
+    else {
         return;
     };
     page.truncate(first_excess);
     if direction == Direction::Backward {
-        page.truncate(page.iter().rposition(Record::is_text).map_or(0, |oldest| oldest + 1));
+        page.truncate(
+            page.iter().rposition(Record::counts_against_page_limit).map_or(0, |oldest| oldest + 1),
+        );
     }
 }

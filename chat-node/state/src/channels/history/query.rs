@@ -190,7 +190,8 @@ impl Query {
         Self { events: filter, ..self }
     }
 
-    /// Applies the limit to texts only, and adds the selected reactions and redactions from the same period.
+    /// Applies the limit to texts and topic changes only, and adds the selected reactions and redactions from the
+    /// same period.
     ///
     /// Beyond [`MAX_PAGE_EVENTS_PER_KIND`](super::MAX_PAGE_EVENTS_PER_KIND), further reactions are skipped, and
     /// further redactions end the page.
@@ -226,7 +227,9 @@ impl Query {
                 let middle = reader.resolve_anchor(at)?.before;
                 let mut later = reader.read_page((middle, Boundary::END), Forward, limit)?;
                 let count = |page: &[Record]| {
-                    page.iter().filter(|record| !counts_only_texts || record.is_text()).count()
+                    page.iter()
+                        .filter(|record| !counts_only_texts || record.counts_against_page_limit())
+                        .count()
                 };
                 let wanted = limit - count(&later).min(limit - limit / 2);
                 let mut page = reader.read_page((Boundary::START, middle), Backward, wanted)?;
@@ -389,7 +392,7 @@ impl<S: Segments> Reader<'_, S> {
             lanes.sort_by_key(|lane| Reverse(lane.estimate_start_of_latest(quota.remaining_texts())));
         }
         if self.counts_only_texts {
-            // Only texts limit the range, so the reactions are read last.
+            // Reactions do not limit the range, so their lane is read last.
             lanes.sort_by_key(|lane| lane.key.lane() == Lane::Reactions);
         }
         let mut page: Vec<(SortKey, Record)> = Vec::new();

@@ -12,7 +12,7 @@ use crate::{
     replay_buffer::estimated_size,
 };
 
-/// A message in history: a text message, a reaction or a redaction.
+/// A message in history: a text message, a reaction, a redaction or a topic change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
     /// The shard in which the message originated. Together with [`Event::position`], it forms the `msgid`.
@@ -45,6 +45,12 @@ impl Record {
         self.kind().is_some_and(MessageKind::is_text)
     }
 
+    /// Returns whether the record counts against the limit of a history page. Reactions and redactions do not, because
+    /// they only accompany another record.
+    pub fn counts_against_page_limit(&self) -> bool {
+        self.is_text() || self.kind() == Some(MessageKind::Topic)
+    }
+
     /// Returns the msgids of the messages that this record reacts to, deletes or corrects. Only the msgid in a
     /// redaction has been verified by the server.
     pub fn referenced_msgids(&self) -> impl Iterator<Item = MsgId> {
@@ -56,6 +62,7 @@ impl Record {
                 MessageKind::Tagmsg => value("+reply").or_else(|| value("+draft/reply")),
                 // A redaction stores space-separated fields instead of tags, starting with the msgid.
                 MessageKind::Redact => message.tags.split(' ').next(),
+                MessageKind::Topic => None,
             }
         });
         list.into_iter().flat_map(|list| list.split(',')).filter_map(|msgid| msgid.parse().ok())

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Expected, Model, Presence, PresenceId, User};
-use crate::rights::steps::{DECLARED, Device, Form, Name, is_channel};
+use crate::rights::steps::{DECLARED, Device, Form, Name, Rank, is_channel};
 
 /// Messages are numbered in the order in which they were written.
 pub(crate) type MessageNumber = usize;
@@ -88,7 +88,11 @@ impl Model {
     }
 
     pub(crate) fn is_text(&self, number: MessageNumber) -> bool {
-        self.is_shown(number) && self.messages[number].form != Form::Reaction
+        self.is_shown(number) && !matches!(self.messages[number].form, Form::Reaction | Form::Topic)
+    }
+
+    pub(crate) fn is_reaction(&self, number: MessageNumber) -> bool {
+        self.messages[number].form == Form::Reaction
     }
 
     pub(crate) fn message_count(&self) -> usize {
@@ -197,7 +201,9 @@ impl Model {
 
     pub(super) fn say(&mut self, presence: PresenceId, target: Name) -> Option<Expected> {
         let (from, number) = (self.side(presence), self.messages.len());
+        let rank = self.channels.get(target).and_then(|channel| *channel.members.get(&presence)?);
         let form = match number % 7 {
+            0 | 3 if !self.awaits_upgrade && rank >= Some(Rank::HalfOp) => Form::Topic,
             2 if !self.awaits_upgrade => Form::Multiline,
             5 if !self.awaits_upgrade => Form::Reaction,
             _ => Form::Line,

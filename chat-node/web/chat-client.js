@@ -113,6 +113,7 @@ export class ChatClient {
     this.session = session;
     const redactions = new Redactions(session);
     this.#sender = new Sender(session, redactions);
+    this.reuploads = this.#sender.reuploads;
     this.#reads = new ReadSync(session);
     this.#replies = new ReplyLookup(session);
     this.#refresh = new ChannelRefresh(session);

@@ -14,6 +14,7 @@ import { EnterKey } from './composer/enter-key.js';
 import { visibleItems } from './history/excerpt.js';
 import { commentOf, findFileLinks } from './attachments/file-links.js';
 import { uploadFile } from './attachments/file-requests.js';
+import { copyForSharing } from './attachments/photos.js';
 import { withoutTerminalEscapes } from './formatting.js';
 import { MentionList } from './composer/mention-list.js';
 import { planMessages } from './messages/multiline.js';
@@ -61,6 +62,7 @@ export class Composer {
     this.#completion = new TabCompletion(chat.session, this.#field, replaceText);
     this.#attachments = new Attachments(chat, {
       upload: uploadFile,
+      copyForSharing,
       now: Date.now,
       onChange: () => {
         this.#files.render();

@@ -9,6 +9,7 @@ import { AUDITORIUM_MODE, listedMembers, memberCount, reduceMemberCount } from '
 import { accountOf, directName, renameDirect } from './accounts/direct-names.js';
 import { plainText } from './formatting.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, noMembers, withBuffer } from './conversations.js';
+import { lineItem } from './messages/message-items.js';
 import { reduceMessage, reduceRedaction } from './messages/message-reducers.js';
 import { readMarkerTime } from './read-markers.js';
 import { SortedMap } from './sorted-map.js';
@@ -182,8 +183,7 @@ const REDUCERS = {
     } = context;
     const key = keyOf(name);
     const next = withBuffer(state, key, (buffer) => ({ ...buffer, topic, topicBy: from.nick }));
-    const text = topic === '' ? `${from.nick} cleared the topic` : `${from.nick} set the topic: ${plainText(topic)}`;
-    return addItem(next, key, { key: eventKey(message), kind: 'event', text, time });
+    return addItem(next, key, lineItem(state, message, time));
   },
 
   MODE(state, context) {

@@ -105,6 +105,7 @@ function buildMessage({ item, head }, actions) {
     item.self && 'self',
     isHighlighted(item) && 'mention',
     item.kind === 'notice' && 'notice',
+    item.bot && 'bot',
     isHook(item.from) && 'hook',
     isHook(item.from) && HOOK_STATUSES.find(([pattern]) => pattern.test(item.text))?.[1],
   ];
@@ -140,9 +141,10 @@ function buildAction({ item }, actions) {
 
 function content(item, actions, ...lead) {
   // Previews replace the links at the end of the text. The links remain as hidden text, so that they are copied.
-  const comment = { ...item, text: commentOf(item.text, actions.previews.filesOf(item)) };
+  const written = commentOf(item.text, actions.previews.filesOf(item));
+  const comment = { ...item, text: actions.previews.withCurrentLinks(written) };
   const body = bodyElement(comment, actions.join);
-  if (comment.text !== item.text) body.append(hiddenText(item.text.slice(comment.text.length)));
+  if (written !== item.text) body.append(hiddenText(actions.previews.withCurrentLinks(item.text.slice(written.length))));
   const text = h('div', { class: `text${isLong(comment) ? ' long' : ''}`, dir: 'auto' }, ...lead, body);
   return [
     quoteButton(item, actions),
@@ -167,7 +169,8 @@ function buildInfo({ item, time }) {
 function buildEvent({ item, time }) {
   // What follows the colon is somebody's words, which have their own direction.
   const [, lead, words] = /^(.*?: |)(.*)$/s.exec(item.text ?? '');
-  return h('div', { class: 'row event' }, timeOf(time), h('p', {}, lead, h('bdi', {}, ...textNodes(words))));
+  const attributes = item.topic === undefined ? { class: 'row event' } : { class: 'row event topic-change', tabindex: -1 };
+  return h('div', attributes, timeOf(time), h('p', {}, lead, h('bdi', {}, ...textNodes(words))));
 }
 
 function avatar({ from, bot }) {

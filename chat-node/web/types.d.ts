@@ -70,6 +70,8 @@ export interface Item {
   /** For a correction: the msgids of its earlier versions. `written` is the time of the first. Both are unverified. */
   replaces?: string[];
   written?: number;
+  /** For a topic change: the new topic, which is empty if the topic was removed. */
+  topic?: string;
   /** The channel of an invitation. */
   channel?: string;
   /** The kind that a deleted item had. */
@@ -134,6 +136,7 @@ export interface Buffer {
   joined: boolean;
   pendingJoin: boolean;
   members: SortedMap<Member>;
+  topic: string;
   needsMembers: boolean;
   onDemand: OnDemand | null;
   /** Undefined until the server has described the channel. */

@@ -1,6 +1,6 @@
 // Renders the attachments above the message field, with their progress and their buttons.
 
-import { h, icon, reconcile, setText } from '../dom.js';
+import { h, icon, reconcile, screenReaderText, setText } from '../dom.js';
 import { byId } from '../elements.js';
 import { formatSize, isolate } from './file-labels.js';
 import { parseFileLink } from './file-links.js';
@@ -46,11 +46,14 @@ export class AttachmentList {
       byId('say').focus();
     };
     const retry = { type: 'button', class: 'small retry', 'aria-label': `Retry ${name}`, onclick: handler('retry') };
+    const onchange = () => this.#attachments.chooseOriginal(attachment, original.checked);
+    const original = h('input', { type: 'checkbox', onchange });
+    const choice = h('label', { class: 'check original' }, original, 'Send original', screenReaderText(` of ${name}`));
     return h(
       'li',
       { class: 'attachment' },
       h('span', { class: 'thumbnail' }, icon('file')),
-      h('span', { class: 'file-label' }, h('bdi', { class: 'file-name', title: name }, name), h('span', { class: 'file-detail' })),
+      h('span', { class: 'file-label' }, h('bdi', { class: 'file-name' }), h('span', { class: 'file-detail' }), choice),
       h('progress', { 'aria-label': `Upload of ${name}` }),
       h('button', retry, 'Retry'),
       h('button', { type: 'button', class: 'tool remove', onclick: handler('remove') }, icon('close')),
@@ -64,11 +67,14 @@ export class AttachmentList {
  * @param {Entry} entry
  */
 function update(element, { attachment }) {
-  const { name, status, progress = 0, file, url = '' } = attachment;
+  const { name, status, progress = 0, file, url = '', image } = attachment;
   const part = (/** @type {string} */ selector) => /** @type {HTMLElement} */ (element.querySelector(selector));
-  const isPending = status === 'waiting' || status === 'uploading';
+  const isPending = status !== 'uploaded' && status !== 'failed';
   element.dataset.status = status;
+  setText(part('.file-name'), name);
+  part('.file-name').title = name;
   setText(part('.file-detail'), describe(attachment));
+  part('.original').hidden = !image;
   part('progress').hidden = status !== 'uploading';
   part('progress').setAttribute('value', String(progress));
   part('.retry').hidden = status !== 'failed' || !file;
@@ -80,8 +86,9 @@ function update(element, { attachment }) {
 }
 
 /** @param {Attachment} attachment */
-function describe({ status, bytes, progress = 0, problem = '' }) {
-  const size = formatSize(bytes);
+function describe({ status, bytes, progress = 0, problem = '', image }) {
+  const location = image?.usesOriginal ? 'with any location' : 'without location';
+  const size = image ? `${formatSize(bytes)}, ${location}` : formatSize(bytes);
   const uploading = `${Math.floor(progress * 100)}% of ${size}`;
-  return { waiting: 'Waiting…', uploading, uploaded: size, failed: problem }[status];
+  return { preparing: 'Preparing…', waiting: 'Waiting…', uploading, uploaded: size, failed: problem }[status];
 }

@@ -16,11 +16,17 @@ import { MAX_FILES_PER_MESSAGE } from './file-links.js';
  *
  * @typedef {object} Upload
  * @property {number} id
- * @property {'waiting' | 'uploading' | 'uploaded' | 'failed'} status
- * @property {File} [file] Missing if the upload cannot be retried.
+ * @property {'preparing' | 'waiting' | 'uploading' | 'uploaded' | 'failed'} status
+ * @property {File} [file] The file to upload. Missing if the upload cannot be retried.
+ * @property {ImageVersions} [image] Set if the user can choose between an image and its copy.
  * @property {number} [progress] From 0 to 1.
  * @property {string} [problem] Why the upload has failed.
  * @property {AbortController} [controller]
+ *
+ * @typedef {object} ImageVersions
+ * @property {File} original
+ * @property {File | null} copy Has no location, and may be scaled down. Null if the browser cannot make one.
+ * @property {boolean} usesOriginal
  *
  * @typedef {StoredAttachment & Upload} Attachment
  * @typedef {Omit<Outgoing, 'target'>} Comment
@@ -31,9 +37,11 @@ import { MAX_FILES_PER_MESSAGE } from './file-links.js';
  * @property {boolean} hasAccount
  * @property {string} resumeToken
  * @property {(key: string, message: Comment) => boolean} sendTo
+ * @property {import('./reuploads.js').Reuploads} reuploads
  *
  * @typedef {object} Environment
  * @property {typeof import('./file-requests.js').uploadFile} upload
+ * @property {typeof import('./photos.js').copyForSharing} copyForSharing
  * @property {() => number} now
  * @property {() => void} onChange
  * @property {(text: string) => void} onProblem Called if a failed upload or a change prevents a message from being sent.
@@ -45,6 +53,9 @@ const MAX_CONCURRENT_UPLOADS = 3;
 /** Age at which a file is uploaded again before it is sent. By default, the server retains unshared files for 4 hours. */
 const MAX_UNSHARED_AGE_MS = 3 * 3_600_000;
 const UNQUEUED_NOTE = 'The message has changed, so it was not sent. Send it when you are ready.';
+const NO_COPY = 'This browser cannot remove the location from this image. Send the original, or attach it as a JPEG.';
+/** The media types of files that may be images. A browser knows no type for many formats of cameras. */
+const POSSIBLE_IMAGE_TYPE = /^(image\/|application\/octet-stream$|$)/;
 
 export class Attachments {
   #client;
@@ -97,9 +108,10 @@ export class Attachments {
       return `A message can have at most ${MAX_FILES_PER_MESSAGE} files. Attach fewer files.`;
     }
     const added = files.map((file) => {
-      const problem = this.checkSize(file);
       const attachment = this.#create({ name: cleanFileName(file.name), bytes: file.size });
-      return Object.assign(attachment, problem ? { status: 'failed', problem } : { file });
+      if (POSSIBLE_IMAGE_TYPE.test(file.type)) this.#prepare(attachment, file);
+      else this.#setFile(attachment, file);
+      return attachment;
     });
     this.#replaceCurrent([...this.current, ...added]);
     return '';
@@ -123,6 +135,21 @@ export class Attachments {
     if (!this.current.includes(attachment)) return;
     attachment.controller?.abort();
     this.#replaceCurrent(this.current.filter((other) => other !== attachment));
+  }
+
+  /**
+   * Chooses whether an image of the open conversation is shared as it is, or as a copy without its location.
+   * @param {Attachment} attachment
+   * @param {boolean} usesOriginal
+   */
+  chooseOriginal(attachment, usesOriginal) {
+    const { image } = attachment;
+    if (!image || !this.current.includes(attachment)) return;
+    attachment.controller?.abort();
+    image.usesOriginal = usesOriginal;
+    this.#setFile(attachment, usesOriginal ? image.original : image.copy);
+    this.unqueue();
+    this.#advance();
   }
 
   /** @param {Attachment} attachment */
@@ -203,6 +230,31 @@ export class Attachments {
     return { ...fields, id: this.#lastId, status: 'waiting' };
   }
 
+  /**
+   * Makes the copy of a file that may be an image. Nothing is uploaded before that.
+   * @param {Attachment} attachment
+   * @param {File} original
+   */
+  async #prepare(attachment, original) {
+    attachment.status = 'preparing';
+    const copy = await this.#environment.copyForSharing(original);
+    if (copy !== original) attachment.image = { original, copy, usesOriginal: false };
+    this.#setFile(attachment, copy);
+    this.#advance();
+  }
+
+  /**
+   * Sets the file that an attachment uploads.
+   * @param {Attachment} attachment
+   * @param {File | null} file Null if an image has no copy.
+   */
+  #setFile(attachment, file) {
+    const problem = file ? this.checkSize(file) : NO_COPY;
+    if (file) Object.assign(attachment, { name: cleanFileName(file.name), bytes: file.size });
+    Object.assign(attachment, { url: undefined, problem, status: problem ? 'failed' : 'waiting' });
+    attachment.file = file && !problem ? file : undefined;
+  }
+
   /** @param {Attachment[]} attachments */
   #replaceCurrent(attachments) {
     this.unqueue();
@@ -238,9 +290,17 @@ export class Attachments {
       const name = this.#client.state.buffers.get(key)?.name ?? key;
       this.#environment.onProblem(`Your message to ${name} was not sent. Retry or remove the failed file, and send again.`);
     } else if (this.#client.sendTo(key, { ...queued, text })) {
+      for (const attachment of attachments) this.#offerReupload(attachment);
       this.#drafts.delete(key);
       this.#environment.onSent(key);
     }
+  }
+
+  /** @param {Attachment} attachment */
+  #offerReupload({ file, url }) {
+    if (!file || !url) return;
+    const options = { signal: new AbortController().signal, onProgress() {} };
+    this.#client.reuploads.add(url, () => this.#environment.upload(file, { ...options, token: this.#client.resumeToken }));
   }
 
   /** @param {Attachment} attachment */
@@ -254,15 +314,17 @@ export class Attachments {
       attachment.progress = fraction;
       onChange();
     };
+    let result;
     try {
       const file = /** @type {File} */ (attachment.file);
-      attachment.url = await upload(file, { token: this.#client.resumeToken, signal, onProgress });
-      attachment.uploadedAt = now();
-      attachment.status = 'uploaded';
+      const url = await upload(file, { token: this.#client.resumeToken, signal, onProgress });
+      result = { status: 'uploaded', url, uploadedAt: now() };
     } catch (error) {
-      attachment.problem = /** @type {Error} */ (error).message;
-      attachment.status = 'failed';
+      result = { status: 'failed', problem: /** @type {Error} */ (error).message };
     }
-    if (!signal.aborted) this.#advance();
+    // The attachment may be uploading another version of its image by now.
+    if (signal.aborted) return;
+    Object.assign(attachment, result);
+    this.#advance();
   }
 }

@@ -4,6 +4,7 @@
 // message controls every part of the link, and only the ID selects the file.
 
 import { findLinks, safeHref } from '../formatting.js';
+import { FILE_HOST } from '../irc.js';
 import { groupByLink, parseMessage } from '../markup/markup.js';
 import { decodeFileName, isolate, percentEncode } from './file-labels.js';
 
@@ -44,6 +45,32 @@ export function parseFileLink(url) {
   const [, width, height] = DIMENSIONS_FRAGMENT.exec(hash) ?? [];
   const dimensions = width ? { width: Number(width), height: Number(height) } : null;
   return { href, id, path, name, dimensions, isImage: dimensions !== null || IMAGE_EXTENSION.test(name) };
+}
+
+/**
+ * Returns the room's upload URL, with which its links start, or an empty string if files are turned off.
+ * @param {{ support: Record<string, string> }} state
+ * @returns {string}
+ */
+export function fileHostOf({ support }) {
+  return safeHref(support[FILE_HOST]) ?? '';
+}
+
+/**
+ * @param {FileLink} link
+ * @param {string} uploadUrl
+ */
+export function isHostedAt({ href, id }, uploadUrl) {
+  return href.startsWith(`${uploadUrl}/${id}/`);
+}
+
+/**
+ * Returns the link to the same file under another upload URL. Characters that are syntax in Markdown are encoded.
+ * @param {FileLink} link
+ * @param {string} uploadUrl
+ */
+export function linkAt({ path, dimensions }, uploadUrl) {
+  return formatFileLink(uploadUrl + path.slice('files'.length).replace(/[&()[\]]/g, percentEncode), dimensions);
 }
 
 /**

@@ -5,11 +5,10 @@
 // which is the case if the room has moved.
 
 import { h, icon, setText } from '../dom.js';
-import { safeHref } from '../formatting.js';
-import { FILE_HOST } from '../irc.js';
 import { formatTypeAndSize } from './file-labels.js';
-import { findFileLinks, previewSize } from './file-links.js';
+import { fileHostOf, findFileLinks, isHostedAt, previewSize } from './file-links.js';
 import { fetchFileInfo } from './file-requests.js';
+import { confirmFiles, isConfirmed, withCurrentLinks } from './moved-files.js';
 
 /** @import { Item, State } from '../types.js' */
 /** @import { FileLink } from './file-links.js' */
@@ -19,7 +18,6 @@ const PRELOAD_MARGIN_PX = 800;
 const RETRY_INTERVAL_MS = 15_000;
 /** Maximum number of failed downloads of a stored image. A corrupt image is indistinguishable from a failed request. */
 const MAX_IMAGE_FAILURES = 5;
-const MAX_CONFIRMED_IDS = 10_000;
 const PROBLEMS = { deleted: 'File deleted', unavailable: 'Unavailable now' };
 
 export class FilePreviews {
@@ -29,8 +27,6 @@ export class FilePreviews {
   #observer;
   /** The room's upload URL, or an empty string if files are turned off. */
   #fileHost = '';
-  /** @type {Set<string>} The IDs of this room's files that messages link to under another host. */
-  #confirmedIds = new Set();
   /** @type {WeakMap<Element, () => Promise<boolean>>} Each loader resolves to false if it must be retried. */
   #loaders = new WeakMap();
   /** @type {WeakMap<Item, FileLink[]>} */
@@ -51,9 +47,9 @@ export class FilePreviews {
   }
 
   /** @param {State} state */
-  noteState({ support, status }) {
+  noteState(state) {
     // The token is briefly missing while a new session registers.
-    const fileHost = safeHref(support[FILE_HOST]) ?? (status.phase === 'online' ? '' : this.#fileHost);
+    const fileHost = fileHostOf(state) || (state.status.phase === 'online' ? '' : this.#fileHost);
     if (fileHost !== this.#fileHost) this.revision += 1;
     this.#fileHost = fileHost;
   }
@@ -67,12 +63,21 @@ export class FilePreviews {
   }
 
   /**
-   * Returns a text that changes whenever the previews of a message must be rebuilt.
+   * Gives the links to the room's files its current URL.
+   * @param {string} text
+   */
+  withCurrentLinks(text) {
+    return withCurrentLinks(text, this.#fileHost);
+  }
+
+  /**
+   * Returns a text that changes whenever the previews of a message must be rebuilt. That includes the delivery of an own
+   * message, whose file may have been deleted while it waited.
    * @param {Item} item
    */
   stampOf(item) {
     return this.#linksOf(item)
-      .map((link) => `${link.href} ${this.#belongsToRoom(link)}`)
+      .map((link) => `${link.href} ${this.#belongsToRoom(link)} ${this.#fileHost} ${item.state}`)
       .join(' ');
   }
 
@@ -101,9 +106,9 @@ export class FilePreviews {
   }
 
   /** @param {FileLink} link */
-  #belongsToRoom({ href, id }) {
+  #belongsToRoom(link) {
     const uploadUrls = [this.#fileHost, new URL('files', document.baseURI).href];
-    return this.#confirmedIds.has(id) || uploadUrls.some((url) => href.startsWith(`${url}/${id}/`));
+    return isConfirmed(link) || uploadUrls.some((url) => isHostedAt(link, url));
   }
 
   /**
@@ -111,14 +116,12 @@ export class FilePreviews {
    * @param {FileLink[]} links
    */
   async #confirm(links) {
-    const infos = await Promise.all(links.map(fetchFileInfo));
-    const storedIds = links.filter((_, index) => infos[index].status === 'stored').map(({ id }) => id);
-    if (storedIds.length > 0) {
-      this.#confirmedIds = new Set([...this.#confirmedIds, ...storedIds].slice(-MAX_CONFIRMED_IDS));
+    const isAnswered = await confirmFiles(links);
+    if (links.some(isConfirmed)) {
       this.revision += 1;
       this.#onChange();
     }
-    return infos.every(({ status }) => status !== 'unavailable');
+    return isAnswered;
   }
 
   /**

@@ -28,7 +28,9 @@ export async function uploadFile(file, options) {
  * @returns {Promise<FileInfo>}
  */
 export async function fetchFileInfo({ path, name }) {
-  const response = await fetch(path, { method: 'HEAD', signal: AbortSignal.timeout(INFO_TIMEOUT_MS) }).catch(() => null);
+  // The browser's cache would hide from the uploader that the file was deleted.
+  const signal = AbortSignal.timeout(INFO_TIMEOUT_MS);
+  const response = await fetch(path, { method: 'HEAD', cache: 'no-store', signal }).catch(() => null);
   if (!response?.ok) return { status: response?.status === 404 ? 'deleted' : 'unavailable' };
   const [, encodedName] = /filename\*=UTF-8''([^;\s]+)/i.exec(response.headers.get('Content-Disposition') ?? '') ?? [];
   // A proxy that compresses responses omits the length.

@@ -3,8 +3,8 @@
 import { keyOf } from '../conversations.js';
 import { h, setText } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit, setStatus } from '../elements.js';
-import { formatJsonLines, formatMarkdown, REACTIONS_OMITTED } from './transcript-formats.js';
-import { countMessages } from './transcript-loader.js';
+import { formatJsonLines, formatMarkdown, listCaveats } from './transcript-formats.js';
+import { countEntries } from './transcript-loader.js';
 
 /** @import { State } from '../types.js' */
 /** @import { Transcript, TranscriptLoader } from './transcript-loader.js' */
@@ -78,7 +78,7 @@ export class TranscriptDialog {
  * @param {typeof MARKDOWN} fileType
  */
 function save(transcript, { format, extension, type }) {
-  const { conversation, messages, omitsReactions } = transcript;
+  const { conversation, messages } = transcript;
   const last = messages.at(-1);
   if (!last) return showProblem('No messages are stored for this range. Choose another range.');
   // A range that is open or ends in the future ends now. The browser's clock may be behind the server's.
@@ -88,7 +88,7 @@ function save(transcript, { format, extension, type }) {
   const day = new Date(messages[0].time).toISOString().slice(0, 10);
   h('a', { href, download: `${name}-${day}.${extension}` }).click();
   setTimeout(() => URL.revokeObjectURL(href), FILE_LIFETIME_MS);
-  showStatus(`Downloaded ${countMessages(messages.length)}.${omitsReactions ? ` ${REACTIONS_OMITTED}` : ''}`);
+  showStatus([`Downloaded ${countEntries(messages)}.`, ...listCaveats(transcript)].join(' '));
 }
 
 /** @param {string} id The ID of a field with a local date and time. */

@@ -1,17 +1,27 @@
 // Formats a transcript as Markdown or JSON lines. Each function returns the file in chunks. Pure functions.
 
-import { plainText } from '../formatting.js';
+import { isHostedAt, linkAt, parseFileLink } from '../attachments/file-links.js';
+import { plainText, readFormatting } from '../formatting.js';
 import { groupByLink, listMarker, parseMessage, textWithoutSyntax } from '../markup/markup.js';
-import { countMessages } from './transcript-loader.js';
+import { countEntries } from './transcript-loader.js';
 
 /** @import { Block, Span } from '../markup/markup.js' */
 /** @import { Shown } from '../types.js' */
 /** @import { Transcript } from './transcript-loader.js' */
 
-export const REACTIONS_OMITTED = 'Some reactions are missing, because there were too many.';
+const REACTIONS_OMITTED = 'Some reactions are missing, because there were too many.';
+const LINKS_UNCHECKED = 'Some links to files may have an old address, because the file storage was unavailable.';
 /** Characters other than CR and LF that some programs treat as line breaks. */
 const UNICODE_LINE_BREAKS = /[\u0085\u2028\u2029]/g;
 const NO_BREAK_SPACE = '\u00a0';
+
+/**
+ * Returns a sentence for each way in which a transcript is incomplete.
+ * @param {Transcript} transcript
+ */
+export function listCaveats({ omitsReactions, hasUncheckedLinks }) {
+  return [...(omitsReactions ? [REACTIONS_OMITTED] : []), ...(hasUncheckedLinks ? [LINKS_UNCHECKED] : [])];
+}
 
 /** @param {Transcript} transcript */
 export function formatJsonLines({ conversation, messages }) {
@@ -25,8 +35,8 @@ export function formatJsonLines({ conversation, messages }) {
       nick: message.from,
       account: message.account || null,
       bot: Boolean(message.bot),
-      kind: message.kind,
-      text: plainText(message.text),
+      kind: message.topic === undefined ? message.kind : 'topic',
+      text: plainText(message.topic ?? message.text),
       edited: Boolean(message.versions),
       replyTo: parent ? firstMsgid(parent) : message.about || null,
       reactions: (message.reactions ?? []).map(({ text, nicks }) => ({ text, nicks })),
@@ -38,28 +48,49 @@ export function formatJsonLines({ conversation, messages }) {
 
 /**
  * Each message is a heading followed by a block quote. The text is parsed and written again with escapes, so that it
- * cannot leave its quote, or contain headings, images or HTML.
+ * cannot leave its quote, or contain headings or HTML. Only the room's own files become images.
  * @param {Transcript} transcript
  */
-export function formatMarkdown({ conversation, from, to, messages, omitsReactions }) {
+export function formatMarkdown(transcript) {
+  const { conversation, from, to, messages, topic, fileHost } = transcript;
   const start = from > 0 ? formatTime(from) : 'the start of the stored history';
   const header = [
     `# Transcript of ${escapeText(conversation)}`,
     '',
-    `${countMessages(messages.length)} from ${start} to ${formatTime(to - 1)}.`,
+    `${countEntries(messages)} from ${start} to ${formatTime(to - 1)}.`,
     'Deleted and expired messages are not included.',
-    ...(omitsReactions ? [REACTIONS_OMITTED] : []),
+    ...listCaveats(transcript),
+    ...(topic ? ['', `Current topic: ${formatTopic(topic)}`] : []),
     '',
   ];
   const byId = indexByVersion(messages);
-  return [header.join('\n'), ...messages.map((message) => formatEntry(message, byId.get(message.about)))];
+  const entries = messages.map((message) =>
+    message.topic === undefined ? formatEntry(message, byId.get(message.about), fileHost) : formatTopicChange(message),
+  );
+  return [header.join('\n'), ...entries];
+}
+
+/** @param {Shown} change */
+function formatTopicChange({ time, from = '', account, topic = '' }) {
+  const byline = account && account !== from ? `${from} (account ${account})` : from;
+  const heading = `### ${formatTime(time)} · ${escapeText(byline)}`;
+  return topic === '' ? `\n${heading} cleared the topic\n` : `\n${heading} set the topic\n\n> ${formatTopic(topic)}\n`;
+}
+
+/** @param {string} topic Has IRC formatting and URLs, but no Markdown. */
+function formatTopic(topic) {
+  /** @type {{ text: string, styles: string[], href?: string }[]} */
+  const spans = readFormatting(topic);
+  const linkTo = (/** @type {string | undefined} */ href) => (href ? { href, hasLabel: false } : undefined);
+  return formatLine(spans.map(({ text, styles, href }) => ({ text, styles, isSyntax: false, link: linkTo(href) })), '');
 }
 
 /**
  * @param {Shown} message
  * @param {Shown | undefined} parent The message that it replies to, if that is in the transcript.
+ * @param {string} fileHost
  */
-function formatEntry({ time, from = '', account, bot, kind, text = '', versions, about, reactions = [] }, parent) {
+function formatEntry({ time, from = '', account, bot, kind, text = '', versions, about, reactions = [] }, parent, fileHost) {
   const notes = [
     account && account !== from && `account ${account}`,
     bot && 'bot',
@@ -68,7 +99,7 @@ function formatEntry({ time, from = '', account, bot, kind, text = '', versions,
     about && `reply to ${parent ? `${parent.from} at ${formatTime(parent.time)}` : 'an earlier message'}`,
   ].filter(Boolean);
   const byline = notes.length > 0 ? `${from} (${notes.join(', ')})` : from;
-  const body = formatBody(parseMessage(text.replace(UNICODE_LINE_BREAKS, '\n'), from));
+  const body = formatBody(parseMessage(text.replace(UNICODE_LINE_BREAKS, '\n'), from), fileHost);
   const paragraphs = [`### ${formatTime(time)} · ${escapeText(byline)}`, body.map((line) => `> ${line}`).join('\n')];
   if (reactions.length > 0) {
     const list = reactions.map((reaction) => `${reaction.text} (${reaction.nicks.join(', ')})`);
@@ -77,8 +108,11 @@ function formatEntry({ time, from = '', account, bot, kind, text = '', versions,
   return `\n${paragraphs.join('\n\n')}\n`;
 }
 
-/** @param {Block[]} blocks */
-function formatBody(blocks) {
+/**
+ * @param {Block[]} blocks
+ * @param {string} fileHost
+ */
+function formatBody(blocks, fileHost) {
   /** @type {number[]} The indentation of each list around the current line. */
   let indents = [];
   return blocks.flatMap(({ spans, isCode, isQuoted, listItem }, index) => {
@@ -93,7 +127,7 @@ function formatBody(blocks) {
     indents = listItem ? [...outerIndents, listItem.indent] : [];
     const marker = listItem ? '    '.repeat(outerIndents.length) + listMarker(listItem) : '';
     const hardBreak = index < blocks.length - 1 ? '  ' : '';
-    return [...separator, quote + marker + formatLine(spans) + hardBreak];
+    return [...separator, quote + marker + formatLine(spans, fileHost) + hardBreak];
   });
 }
 
@@ -104,13 +138,15 @@ function formatCodeBlock(code) {
   return [fence, ...code.split('\n'), fence];
 }
 
-/** @param {Span[]} line */
-function formatLine(line) {
+/**
+ * @param {Span[]} line
+ * @param {string} fileHost The upload URL whose images are embedded, or an empty string for none.
+ */
+function formatLine(line, fileHost) {
   const parts = groupByLink(line.filter(({ isSyntax }) => !isSyntax)).map(({ link, spans }) => {
     const text = spans.map(formatSpan).join('');
     if (!link) return text;
-    // Brackets are encoded because a renderer that misses the start of the URL could read them as a link or an image.
-    const url = `<${link.href.replace(/\]\(/g, '%5D(')}>`;
+    const url = formatUrl(link.href, spans[0].styles.includes('mono') ? '' : fileHost);
     return link.hasLabel ? `${text} (${url})` : url;
   });
   return parts
@@ -119,6 +155,19 @@ function formatLine(line) {
     .replace(/^[ \t]+/, (indent) => NO_BREAK_SPACE.repeat(indent.replaceAll('\t', '    ').length))
     .replace(/^[#>+=:-]/, '\\$&')
     .replace(/^(\d+)([.)])(?=\s|$)/, '$1\\$2');
+}
+
+/**
+ * Returns an image for one of the room's image files, and a link for any other URL. Opening a transcript therefore
+ * contacts no other site.
+ * @param {string} href
+ * @param {string} fileHost
+ */
+function formatUrl(href, fileHost) {
+  const file = fileHost ? parseFileLink(href) : null;
+  if (file?.isImage && isHostedAt(file, fileHost)) return `![${escapeText(file.name)}](<${linkAt(file, fileHost)}>)`;
+  // Brackets are encoded because a renderer that misses the start of the URL could read them as a link or an image.
+  return `<${href.replace(/\]\(/g, '%5D(')}>`;
 }
 
 /** @param {Span} span */

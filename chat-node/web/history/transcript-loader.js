@@ -3,9 +3,11 @@
 // History is read from the start of the range to the present. A corrected message is stored at the time of its
 // correction, so messages of the range can be anywhere after it.
 
+import { fileHostOf } from '../attachments/file-links.js';
 import { keyOf } from '../conversations.js';
 import { lineItem } from '../messages/message-items.js';
-import { isChange, isMessage, shownItems, withoutRedacted } from '../messages/shown-items.js';
+import { isChange, isMessage, isTopicChange, shownItems, withoutRedacted } from '../messages/shown-items.js';
+import { updateFileLinks } from './transcript-links.js';
 
 /** @import { Batch, Item, Session, Shown } from '../types.js' */
 /**
@@ -14,7 +16,14 @@ import { isChange, isMessage, shownItems, withoutRedacted } from '../messages/sh
  * @property {number} from Inclusive, in Unix milliseconds. 0 stands for the start of history.
  * @property {number} to Exclusive, in Unix milliseconds.
  *
- * @typedef {Range & { messages: Shown[], omitsReactions: boolean }} Transcript
+ * @typedef {object} Content
+ * @property {Shown[]} messages The messages and topic changes.
+ * @property {string} topic The channel's topic at the time of the download.
+ * @property {string} fileHost The room's upload URL, or an empty string if files are turned off.
+ * @property {boolean} omitsReactions
+ * @property {boolean} hasUncheckedLinks Whether links may have an earlier URL of the room.
+ *
+ * @typedef {Range & Content} Transcript
  */
 
 const MAX_MESSAGES = 100_000;
@@ -56,7 +65,7 @@ export class TranscriptLoader {
         // The first item after the range is retained, so that corrections of later messages are placed after it.
         if (!isPastRange || isChange(item)) items.push(item);
         isPastRange = item.time >= range.to;
-        if (!isPastRange && isMessage(item)) count += 1;
+        if (!isPastRange && isEntry(item)) count += 1;
         cursor = `msgid=${item.msgid}`;
       }
       if (count > MAX_MESSAGES) {
@@ -65,10 +74,13 @@ export class TranscriptLoader {
         );
       }
       if (this.#isLastPage(range.conversation, page)) break;
-      showProgress(`${countMessages(count)} loaded${isPastRange ? ', checking for later edits' : ''}…`);
+      showProgress(`${countOf(count, 'message')} loaded${isPastRange ? ', checking for later edits' : ''}…`);
     }
-    const isInRange = (/** @type {Shown} */ item) => isMessage(item) && range.from <= item.time && item.time < range.to;
-    return { ...range, messages: shownItems(withoutRedacted(items)).filter(isInRange), omitsReactions };
+    const isInRange = (/** @type {Shown} */ item) => isEntry(item) && range.from <= item.time && item.time < range.to;
+    const entries = shownItems(withoutRedacted(items)).filter(isInRange);
+    const topic = state().buffers.get(keyOf(range.conversation))?.topic ?? '';
+    const fileHost = fileHostOf(state());
+    return { ...range, ...(await updateFileLinks(entries, fileHost, signal, showProgress)), topic, fileHost, omitsReactions };
   }
 
   get #pageSize() {
@@ -115,7 +127,25 @@ export class TranscriptLoader {
   }
 }
 
-/** @param {number} count */
-export function countMessages(count) {
-  return count === 1 ? '1 message' : `${count.toLocaleString('en')} messages`;
+/**
+ * Describes the size of a transcript, such as `12 messages and 1 topic change`.
+ * @param {Shown[]} entries
+ */
+export function countEntries(entries) {
+  const topicCount = entries.filter(isTopicChange).length;
+  const messages = countOf(entries.length - topicCount, 'message');
+  return topicCount > 0 ? `${messages} and ${countOf(topicCount, 'topic change')}` : messages;
+}
+
+/**
+ * @param {number} count
+ * @param {string} noun
+ */
+function countOf(count, noun) {
+  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** @param {Item} item */
+function isEntry(item) {
+  return isMessage(item) || isTopicChange(item);
 }

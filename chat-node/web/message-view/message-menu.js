@@ -1,5 +1,7 @@
 // The context menu of a message, including the reaction picker and the dialog that confirms a deletion.
 
+import { fileHostOf } from '../attachments/file-links.js';
+import { withCurrentLinks } from '../attachments/moved-files.js';
 import { SERVER } from '../conversations.js';
 import { h, icon, setText } from '../dom.js';
 import { byId, dialogById, fieldById, isComposing, onSubmit } from '../elements.js';
@@ -138,7 +140,7 @@ export class MessageMenu {
     const choices = [
       [allowed.answer, 'reply', 'Reply', (chosen) => this.#composer.reply(chosen)],
       [allowed.correct, 'edit', 'Edit', (chosen) => this.#composer.correct(chosen)],
-      [true, 'copy', 'Copy text', ({ text }) => copyText(plainText(text))],
+      [true, 'copy', 'Copy text', ({ text }) => copyText(withCurrentLinks(plainText(text), fileHostOf(this.#chat.state)))],
       [isStored, 'link', 'Copy link', (chosen) => copyText(formatMessageLink(location.href, this.#chat.state, chosen))],
       [canIgnore, 'ignore', `Ignore ${item.from}`, (chosen) => this.#ignore(chosen)],
       [allowed.delete, 'delete', 'Delete…', (chosen) => this.confirmDeletion(chosen)],

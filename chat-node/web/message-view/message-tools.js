@@ -11,7 +11,7 @@ import { byId } from '../elements.js';
  * @property {() => void} leave Returns the focus to the message field.
  */
 
-const MESSAGE_SELECTOR = '.row.message';
+const MESSAGE_SELECTOR = '.row.message, .row.topic-change';
 
 export class MessageTools {
   #actions;

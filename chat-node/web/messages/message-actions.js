@@ -5,7 +5,7 @@ import { byteLength, fold } from '../irc.js';
 import { hasRank } from '../members.js';
 import { MAX_REACTION_BYTES } from './message-items.js';
 import { findOwnReaction } from './reactions.js';
-import { isMessage, shownItems } from './shown-items.js';
+import { isMessage, isTopicChange, shownItems } from './shown-items.js';
 
 /** @import { Buffer, Session, Shown } from '../types.js' */
 /** @import { Redactions } from './redactions.js' */
@@ -36,14 +36,15 @@ export class MessageActions {
   allowed(item) {
     const { caps, nick, support, isOperator } = this.#session.state();
     const { kind, joined, members } = this.#buffer;
-    const isStored = isMessage(item) && Boolean(item.msgid) && !item.to && joined && kind !== 'server';
+    const isRecord = isMessage(item) || isTopicChange(item);
+    const isStored = isRecord && Boolean(item.msgid) && !item.to && joined && kind !== 'server';
     const redacts = isStored && caps.has('draft/message-redaction');
     const member = members.get(fold(nick));
     const moderates =
       kind === 'channel' && (isOperator || (member && ['h', 'o'].some((mode) => hasRank(member, mode, support))));
     return {
-      answer: isStored && caps.has('draft/event-playback'),
-      correct: redacts && Boolean(item.self),
+      answer: isStored && isMessage(item) && caps.has('draft/event-playback'),
+      correct: redacts && isMessage(item) && Boolean(item.self),
       delete: redacts && Boolean(item.self || moderates),
     };
   }

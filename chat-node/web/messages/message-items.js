@@ -1,6 +1,7 @@
-// Converts between the lines that history stores (messages, reactions, redactions) and the items of a conversation.
-// Pure functions.
+// Converts between the lines that history stores (messages, reactions, redactions, topic changes) and the items of a
+// conversation. Pure functions.
 
+import { plainText } from '../formatting.js';
 import { byteLength, isChannel, parseSource, statusTarget } from '../irc.js';
 import { findMentions } from '../notifications/mentions.js';
 import { isOwnMessage } from '../notifications/notification-rule.js';
@@ -107,6 +108,11 @@ export function isReaction(kind) {
 function contentOf(state, { tags, command, params: [target = '', text = ''] }, { self, from, time }) {
   const about = tags['+reply'] ?? tags['+draft/reply'] ?? '';
   if (command === 'REDACT') return { kind: 'redaction', about: text, moderated: 'chatroom.dev/moderated' in tags };
+  if (command === 'TOPIC') {
+    const summary = text === '' ? `${from} cleared the topic` : `${from} set the topic: ${plainText(text)}`;
+    // The topic is displayed whoever has set it.
+    return { kind: 'event', text: summary, topic: text, ignored: false };
+  }
   if (command === 'INVITE')
     return { kind: 'invite', channel: text, text: `${from} invites you to ${text}.`, key: '', msgid: '' };
   if (command === 'TAGMSG') {

@@ -1,6 +1,7 @@
 // Sends messages and reactions through the outbox, and tracks each until the server has stored or rejected
 // it.
 
+import { Reuploads } from '../attachments/reuploads.js';
 import { fold, parseSource, textCapacity } from '../irc.js';
 import { Outbox, messageLine } from '../outbox.js';
 import { isReaction } from './message-items.js';
@@ -13,6 +14,7 @@ const OUTBOX_FULL = 'Too many messages are waiting to be sent. Wait for the conn
 const NO_MULTILINE = 'This server takes no long messages at present. Send it again, as separate lines.';
 
 export class Sender {
+  reuploads = new Reuploads();
   #session;
   #redactions;
   #outbox = new Outbox();
@@ -38,6 +40,7 @@ export class Sender {
   /** Reloads the outbox from the session store, and cancels any scheduled retry. */
   restore() {
     this.#outbox = new Outbox(this.#session.store.record);
+    this.reuploads.retain(this.entries);
     this.#stopRetrying();
   }
 
@@ -64,13 +67,15 @@ export class Sender {
   /**
    * Sends a failed message again, as a new message.
    * @param {number} id
+   * @param {string} [newText]
    */
-  resend(id) {
+  resend(id, newText) {
     const entry = this.#outbox.get(id);
     if (!entry) return;
-    const { target, kind, text, about, replaces, written } = entry;
+    const { target, kind, about, replaces, written } = entry;
+    const text = newText ?? entry.text;
     // Discard the entry only if it can be resent, because it holds the only copy of the text.
-    if (!this.#plan(entry, this.#outbox.space + 1).refusal) this.discard(id);
+    if (!this.#plan({ ...entry, text }, this.#outbox.space + 1).refusal) this.discard(id);
     this.send({ target, kind, text, about, replaces, written });
   }
 
@@ -161,10 +166,29 @@ export class Sender {
       this.discard(id);
       this.#session.note('error', `Your reaction was not sent. ${text}`);
     } else {
-      this.#showOutcome(this.#outbox.fail(id, text));
+      const failed = this.#outbox.fail(id, text);
+      if (error.code === 'FILE_DELETED' && this.reuploads.canRenew(failed.text)) this.#resendWithNewFiles(failed);
+      else this.#showOutcome(failed);
     }
     this.#save();
     return true;
+  }
+
+  /**
+   * Uploads the files of a failed message again, and then sends it. The entry stays failed meanwhile, because the files
+   * do not survive a reload.
+   * @param {OutboxEntry} entry
+   */
+  async #resendWithNewFiles(entry) {
+    this.#showOutcome({ ...entry, state: 'waiting', reason: 'The upload has expired, and is being repeated.' });
+    const isUnchanged = () => this.#outbox.get(entry.id) === entry;
+    try {
+      const text = await this.reuploads.renew(entry.text);
+      if (isUnchanged()) this.resend(entry.id, text);
+      if (isUnchanged()) this.#showOutcome(entry);
+    } catch (error) {
+      if (isUnchanged()) this.#showOutcome({ ...entry, reason: /** @type {Error} */ (error).message });
+    }
   }
 
   /**
@@ -203,6 +227,7 @@ export class Sender {
   #acknowledge(id) {
     if (!this.#outbox.get(id)) return undefined;
     const entry = this.#outbox.acknowledge(id);
+    this.reuploads.retain(this.entries);
     if (entry.replaces) this.#redactions.add(entry.target, entry.replaces.at(-1));
     this.#save();
     return entry;

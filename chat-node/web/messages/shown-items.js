@@ -18,6 +18,11 @@ export function isMessage({ kind }) {
   return MESSAGE_KINDS.has(kind);
 }
 
+/** @param {Item} item */
+export function isTopicChange({ topic }) {
+  return topic !== undefined;
+}
+
 /**
  * Returns whether an item is a correction, reaction or redaction.
  * @param {Item} item

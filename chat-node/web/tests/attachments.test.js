@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 
 import { Attachments } from '../attachments/attachments.js';
 import { explainUploadError } from '../attachments/file-requests.js';
@@ -8,13 +9,15 @@ import { FakeChannel } from './fake-channel.js';
 
 const COMMENT = { kind: 'privmsg', text: 'look' };
 const file = (name, size = 10) => ({ name, size });
+const photo = (copy) => ({ ...file('original.jpg', 1_000), type: 'image/jpeg', copy });
 
 class Fixture extends FakeChannel {
   uploads = [];
   problems = [];
   now = 0;
   attachments = new Attachments(this.chat, {
-    upload: (_, options) => new Promise((resolve, reject) => this.uploads.push({ ...options, resolve, reject })),
+    upload: ({ name }, options) => new Promise((resolve, reject) => this.uploads.push({ ...options, name, resolve, reject })),
+    copyForSharing: async ({ copy }) => copy,
     now: () => this.now,
     onChange() {},
     onSent() {},
@@ -99,6 +102,58 @@ test('an upload that the server may have deleted is repeated, or rejected after 
   page.attachments.queue(COMMENT);
   assert.match(page.attachments.current[0].problem, /expired/);
   assert.deepEqual(page.messages(), []);
+});
+
+test('a message whose file was deleted while it waited is sent with a new upload, but only once', async () => {
+  const page = new Fixture(file('a'));
+  await page.finish(0);
+  page.attachments.queue({ kind: 'action', text: 'points' });
+  const reject = async () => {
+    const [{ tags, params }] = page.sent('PRIVMSG');
+    page.deliver(`@label=${tags.label} :s FAIL PRIVMSG FILE_DELETED * ab :deleted`);
+    await setImmediate();
+    return params[1];
+  };
+  await reject();
+  assert.deepEqual(page.shown.map(({ state }) => state), ['waiting']);
+  await page.finish(1);
+  await setImmediate();
+  assert.match(await reject(), /points url1/);
+  assert.equal(page.uploads.length, 2);
+  assert.deepEqual(page.shown.map(({ state }) => state), ['failed']);
+  assert.match(page.shown[0].reason, /deleted its file/);
+});
+
+test('the original of a photo is uploaded only after the user has chosen it', async () => {
+  const page = new Fixture(photo(file('copy.jpg')));
+  page.attachments.queue(COMMENT);
+  await setImmediate();
+  assert.deepEqual(page.uploads.map(({ name }) => name), ['copy.jpg']);
+  page.attachments.chooseOriginal(page.attachments.current[0], true);
+  assert.equal(page.uploads[1].name, 'original.jpg');
+  await page.finish(1);
+  assert.deepEqual(page.messages(), []);
+
+  // The choice is withdrawn, and a cancelled upload finishes late.
+  page.attachments.chooseOriginal(page.attachments.current[0], false);
+  page.attachments.queue(COMMENT);
+  await page.finish(0);
+  await page.finish(2);
+  assert.deepEqual(page.messages(), ['#c look', '#c url2']);
+});
+
+test('the size limit applies to the copy of a photo, and a photo without a copy waits for a choice', async () => {
+  const page = new Fixture({ ...photo(file('copy.jpg')), size: 4_096 }, photo(null));
+  await setImmediate();
+  assert.deepEqual(page.uploads.map(({ name }) => name), ['copy.jpg']);
+  const [large, undecodable] = page.attachments.current;
+  assert.match(undecodable.problem, /cannot remove the location/);
+  page.attachments.retry(undecodable);
+  page.attachments.chooseOriginal(large, true);
+  assert.match(large.problem, /too large/);
+  assert.equal(page.uploads.length, 1);
+  page.attachments.chooseOriginal(undecodable, true);
+  assert.equal(page.uploads[1].name, 'original.jpg');
 });
 
 test('files that cannot be shared are not uploaded', () => {

@@ -13,6 +13,7 @@ import * as corrections from './corrections.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
 import * as files from './files.mjs';
+import * as photos from './photos.mjs';
 import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
 import * as incident from './incident.mjs';
@@ -86,6 +87,7 @@ export const scenarios = [
   overnight,
   longMessages,
   files,
+  photos,
   search,
   markup,
   messageLinks,

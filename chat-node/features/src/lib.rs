@@ -195,6 +195,10 @@ features! {
     SeparatePresenceGaps = 7,
     /// [Archived channels](chatting.md#archive-a-channel).
     ArchivedChannels = 7,
+    /// History and downloads include [topic changes](protocol.md#topic-changes).
+    TopicHistory = 7,
+    /// A cleanup cannot delete a file that is [being shared](files.md#a-message-that-is-sent-late).
+    FileClaims = 7,
 }
 
 #[cfg(test)]

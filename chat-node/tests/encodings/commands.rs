@@ -6,13 +6,7 @@ use chat_features::FeatureLevel;
 use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
-        AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand,
-        ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction,
-        Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage,
-        HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind,
-        MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount,
-        NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand,
-        PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey,
+AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction, Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey, UnusedFile,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -247,6 +241,8 @@ fn add_file_samples(list: &mut SampleList) {
         FileCommand::Complete { file, bytes: 2 },
         FileCommand::Remove { files: vec![file] },
         FileCommand::Adopt { owner },
+        FileCommand::Claim { files: vec![file] },
+        FileCommand::MarkDeleted { files: vec![UnusedFile { id: file, last_used_ms: 5 }] },
     ];
     list.add_variants("file-command", commands);
 }
@@ -427,6 +423,7 @@ fn channel_commands() -> Vec<ChannelCommand> {
             account: acting_account(),
             redact: Box::new(ChannelCommand::UnregisterOrphaned { channel }),
         },
+        ChannelCommand::SetTopic { channel, message: message() },
     ]
 }
 
@@ -514,7 +511,13 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     );
     list.add_variants(
         "message-kind",
-        vec![MessageKind::Privmsg, MessageKind::Notice, MessageKind::Tagmsg, MessageKind::Redact],
+        vec![
+            MessageKind::Privmsg,
+            MessageKind::Notice,
+            MessageKind::Tagmsg,
+            MessageKind::Redact,
+            MessageKind::Topic,
+        ],
     );
     let (silence, mute) = (Preference::Silence("~a:bob".into()), Preference::Mute("#lounge".into()));
     list.add_variants(

@@ -279,6 +279,11 @@ pub enum ChannelCommand {
         #[serde(deserialize_with = "nested::deserialize")]
         redact: Box<ChannelCommand>,
     },
+    /// Replaces `Topic`, which does not store the change in history. `message` has the kind `Topic`.
+    SetTopic {
+        channel: ChannelId,
+        message: Arc<Message>,
+    },
 }
 
 impl ChannelCommand {
@@ -297,9 +302,9 @@ impl ChannelCommand {
     pub(super) fn required_feature(&self) -> Option<Feature> {
         match self {
             Self::AsServerOperator(command)
-                if command.required_feature() == Some(Feature::ArchivedChannels) =>
+                if matches!(command.required_feature(), Some(Feature::ArchivedChannels | Feature::TopicHistory)) =>
             {
-                Some(Feature::ArchivedChannels)
+                command.required_feature()
             }
             Self::Archive { .. } | Self::Reopen { .. } | Self::RedactAsAccount { .. } => {
                 Some(Feature::ArchivedChannels)
@@ -339,6 +344,7 @@ impl ChannelCommand {
             | Self::RemoveAccount { .. } => Some(Feature::AccountOwnership),
             Self::PartAccount { .. } => Some(Feature::AccountChannels),
             Self::Redact { .. } => Some(Feature::RichMessages),
+            Self::SetTopic { .. } => Some(Feature::TopicHistory),
             Self::DropMessageIds { .. } => Some(Feature::MessageIdCleanup),
             Self::RemoveUser { .. } => Some(Feature::QuitCauses),
             Self::PostHookMessage(_) => Some(Feature::Webhooks),

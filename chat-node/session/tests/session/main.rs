@@ -4,6 +4,7 @@
 mod archives;
 mod backlog;
 mod broadcasts;
+mod files;
 mod harness;
 mod history_pages;
 mod hooks;

@@ -8,9 +8,6 @@ import { NotificationPresenter } from './notifications/notification-presenter.js
 /** @import { NotificationContent } from './notifications/notification-content.js' */
 /** @import { WorkerEvent, WorkerRequest } from './types.js' */
 
-/** Safari revokes a subscription after three pushes without a notification. Other browsers have a budget for them. */
-const MUST_SHOW_EVERY_PUSH = /AppleWebKit/.test(navigator.userAgent) && !/Chrome\//.test(navigator.userAgent);
-
 const worker = /** @type {ServiceWorkerGlobalScope} */ (/** @type {unknown} */ (self));
 const presenter = new NotificationPresenter(worker.registration, history);
 let queue = Promise.resolve();
@@ -18,7 +15,7 @@ let queue = Promise.resolve();
 worker.addEventListener('install', () => worker.skipWaiting());
 worker.addEventListener('push', (event) => {
   const content = describePush(event.data?.text() ?? '');
-  event.waitUntil(enqueue(() => handlePush(content)));
+  event.waitUntil(enqueue(() => presenter.showPush(content)));
 });
 worker.addEventListener('message', (event) => event.waitUntil(enqueue(() => handleRequest(event.data))));
 worker.addEventListener('notificationclick', (event) => {
@@ -36,12 +33,6 @@ function enqueue(change) {
     .then(async () => (await findTabs()).forEach((tab) => post(tab, { type: 'changed' })))
     .catch((error) => console.error('Cannot update the notifications:', error));
   return queue;
-}
-
-/** @param {NotificationContent | null} content */
-async function handlePush(content) {
-  const isShown = content !== null && (await presenter.show(content));
-  if (!isShown && MUST_SHOW_EVERY_PUSH) await presenter.showPlaceholder(content?.conversation);
 }
 
 /** @param {WorkerRequest} request */

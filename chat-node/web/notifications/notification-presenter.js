@@ -2,6 +2,7 @@
 
 import { fold } from '../irc.js';
 import { MAX_STORAGE_DELAY_MS } from '../unread/invitations.js';
+import { closeNotification, isWebKit } from './webkit.js';
 
 /** @import { NotificationContent } from './notification-content.js' */
 /** @typedef {Pick<NotificationContent, 'id' | 'msgid' | 'conversation' | 'time' | 'invitedChannel'>} HistoryEntry */
@@ -11,7 +12,6 @@ const MAX_HISTORY_ENTRIES = 500;
 /** Maximum time by which a push can arrive after that of a later message. A chat node retries for this long. */
 const MAX_REORDERING_MS = 15 * 60_000;
 const ICON = 'icon-192.png';
-const PLACEHOLDER_TAG = 'placeholder';
 
 /** The caller must wait for each operation before it starts the next. */
 export class NotificationPresenter {
@@ -35,14 +35,14 @@ export class NotificationPresenter {
   async show(content) {
     const history = await this.#history.load();
     const open = await this.#openIn(content.conversation);
-    const current = open.find(({ tag }) => tag === content.id)?.data;
+    const current = newestVersion(open.filter(({ tag }) => tag === content.id).map(({ data }) => data));
     if (current) {
       const isEdit = content.versionTime > current.versionTime;
       if (isEdit) await this.#update({ ...content, time: current.time });
       return isEdit;
     }
     if (history.some((entry) => supersedes(entry, content))) return false;
-    for (const notification of open) notification.close();
+    open.forEach(closeNotification);
     await this.#display(content);
     const { id, msgid, conversation, time, invitedChannel } = content;
     await this.#history.save([...history, { id, msgid, conversation, time, invitedChannel }].slice(-MAX_HISTORY_ENTRIES));
@@ -50,28 +50,29 @@ export class NotificationPresenter {
   }
 
   /**
-   * Calls `showNotification` without alerting the user or leaving an additional notification.
-   * @param {string} [conversation]
+   * Shows the message of a push. In WebKit, a push that has nothing new is shown too, without a sound.
+   * @param {NotificationContent | null} content Null if the push is not a message that this version understands.
    */
-  async showPlaceholder(conversation) {
-    const [open] = await this.#openIn(conversation);
-    if (open) return this.#update(open.data);
-    await this.#registration.showNotification('No new messages', { tag: PLACEHOLDER_TAG, icon: ICON, silent: true });
-    await this.close(PLACEHOLDER_TAG);
+  async showPush(content) {
+    const isShown = content !== null && (await this.show(content));
+    if (isShown || !isWebKit()) return;
+    if (content === null) return this.#registration.showNotification('New activity in the chat', { icon: ICON });
+    const open = await this.#registration.getNotifications({ tag: content.id });
+    await this.#update(newestVersion([...open.map(({ data }) => data), content]) ?? content);
   }
 
   /** @param {string} id */
   async close(id) {
-    for (const notification of await this.#registration.getNotifications({ tag: id })) notification.close();
+    (await this.#registration.getNotifications({ tag: id })).forEach(closeNotification);
   }
 
   /** Closes all notifications and deletes the history. */
   async clear() {
-    for (const notification of await this.#registration.getNotifications()) notification.close();
+    (await this.#registration.getNotifications()).forEach(closeNotification);
     await this.#history.save([]);
   }
 
-  /** @param {string} [conversation] */
+  /** @param {string} conversation */
   async #openIn(conversation) {
     const notifications = await this.#registration.getNotifications();
     return notifications.filter(({ data }) => data && data.conversation === conversation);
@@ -79,10 +80,8 @@ export class NotificationPresenter {
 
   /** @param {NotificationContent} content */
   async #update(content) {
+    if (isWebKit()) await this.close(content.id);
     await this.#display(content, { silent: true });
-    // Safari may add a notification instead of replacing the one with the same tag. The list is in creation order.
-    const versions = await this.#registration.getNotifications({ tag: content.id });
-    for (const outdated of versions.slice(0, -1)) outdated.close();
   }
 
   /**
@@ -93,6 +92,14 @@ export class NotificationPresenter {
     const { title, body, id } = content;
     return this.#registration.showNotification(title, { body, tag: id, icon: ICON, data: content, ...options });
   }
+}
+
+/**
+ * Returns the latest of several versions of a message. Of equal versions, it returns the first.
+ * @param {NotificationContent[]} versions
+ */
+function newestVersion(versions) {
+  return [...versions].sort((a, b) => b.versionTime - a.versionTime).at(0);
 }
 
 /**

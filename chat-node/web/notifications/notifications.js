@@ -4,6 +4,7 @@ import { SERVER, keyOf } from '../conversations.js';
 import { describeMessage } from './notification-content.js';
 import { NotificationTracker } from './notification-tracker.js';
 import { PushSubscriber } from './push-subscriber.js';
+import { isWebKit } from './webkit.js';
 import { findConversation, WorkerNotifications } from './worker-notifications.js';
 
 /** @import { Buffer, Session, Shown, State } from '../types.js' */
@@ -99,12 +100,16 @@ export class Notifications {
    */
   #show(key, buffer, item) {
     // The service worker has to know what a tab has shown, because the same message may be pushed too.
-    if (this.status === 'on' && this.push.isAvailable && this.#worker.isStarted) return this.#worker.show(buffer, item);
+    if (this.status === 'on' && this.push.isAvailable && this.#worker.isStarted) {
+      return this.#worker.show(buffer, item, { expectsPush: this.push.status !== 'failed' });
+    }
     let current = this.#create(key, buffer, item);
     if (!current) return null;
     return {
       update: (corrected) => {
-        if (current && !this.#closed.has(current)) current = this.#create(key, buffer, corrected) ?? current;
+        if (!current || this.#closed.has(current)) return;
+        if (isWebKit()) current.close();
+        current = this.#create(key, buffer, corrected) ?? current;
       },
       close: () => current?.close(),
     };

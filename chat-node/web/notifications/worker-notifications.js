@@ -4,10 +4,14 @@
 import { fold } from '../irc.js';
 import { isMessage, redactedIds } from '../messages/shown-items.js';
 import { describeMessage } from './notification-content.js';
+import { closeNotification, isWebKit } from './webkit.js';
 
 /** @import { Buffer, Item, Shown, State, WorkerEvent, WorkerRequest } from '../types.js' */
 /** @import { NotificationContent } from './notification-content.js' */
 /** @import { NotificationHandle } from './notification-tracker.js' */
+
+/** How long a tab leaves a message to its push. A chat node delays the push by five seconds while a tab is connected. */
+const PUSH_WAIT_MS = 20_000;
 
 export class WorkerNotifications {
   #onChange;
@@ -61,24 +65,37 @@ export class WorkerNotifications {
   }
 
   /**
+   * Shows a tab's message. WebKit has to show the push for that message in any case, and cannot replace a notification.
+   * The tab therefore shows the message there only if the push has not arrived in time.
    * @param {Buffer} buffer
    * @param {Shown} item
+   * @param {{ expectsPush: boolean }} options
    * @returns {NotificationHandle}
    */
-  show(buffer, item) {
-    const content = describeMessage(buffer, item);
-    const { id } = content;
-    this.#post({ type: 'show', content });
+  show(buffer, item, { expectsPush }) {
+    const { id } = describeMessage(buffer, item);
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer;
+    const showVersion = (/** @type {Shown} */ version) => {
+      const post = () => this.#post({ type: 'show', content: { ...describeMessage(buffer, version), id } });
+      clearTimeout(timer);
+      if (expectsPush && isWebKit()) timer = setTimeout(post, PUSH_WAIT_MS);
+      else post();
+    };
+    showVersion(item);
     return {
-      update: (edited) => this.#post({ type: 'show', content: { ...describeMessage(buffer, edited), id } }),
-      close: () => this.#post({ type: 'close', id }),
+      update: showVersion,
+      close: () => {
+        clearTimeout(timer);
+        this.#post({ type: 'close', id });
+      },
     };
   }
 
   /** @param {State} state */
   closeObsolete(state) {
     const obsolete = this.#open.filter(({ data }) => data && isObsolete(state, data));
-    for (const notification of obsolete) notification.close();
+    obsolete.forEach(closeNotification);
     this.#open = this.#open.filter((notification) => !obsolete.includes(notification));
   }
 

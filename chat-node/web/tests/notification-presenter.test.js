@@ -24,7 +24,7 @@ class Device {
 
   /** Delivers pushes, and returns the texts of the open notifications. */
   async after(...payloads) {
-    for (const payload of payloads) await this.presenter.show(describePush(payload));
+    for (const payload of payloads) await this.presenter.showPush(describePush(payload));
     return this.getNotifications().map(({ body }) => body);
   }
 }
@@ -51,10 +51,7 @@ test('a conversation shows its latest message, and repeats and edits do not aler
   const latest = said(3, 'bob', 'three');
   assert.deepEqual(await device.after(said(1, 'bob', 'one'), latest, latest, said(2, 'bob', 'late')), ['three']);
   assert.deepEqual(await device.after(corrected(4, 'bob', '3', 3), latest), ['3']);
-  await device.presenter.showPlaceholder('#c');
-  assert.deepEqual(await device.after(), ['3']);
   device.open.clear();
-  await device.presenter.showPlaceholder('#c');
   assert.deepEqual(await device.after(latest, corrected(5, 'bob', 'III', 3)), []);
   assert.equal(device.alerts, 2);
 });

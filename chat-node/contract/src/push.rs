@@ -13,13 +13,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::InvalidSetting;
 
-/// The push services of Chrome, Firefox, Safari and Edge. Other browsers use one of these.
-pub const BROWSER_HOSTS: [&str; 5] = [
+/// The push services that every room allows: those of Chrome, Firefox, Safari and Edge, which other browsers use too,
+/// and the gateway of the IRC client Goguma. Goguma shows no notifications of its own in a room that offers pushes.
+pub const DEFAULT_HOSTS: [&str; 6] = [
     "fcm.googleapis.com",
     "jmt17.google.com",
     "*.push.services.mozilla.com",
     "*.push.apple.com",
     "*.notify.windows.com",
+    "pushgarden.emersion.fr",
 ];
 pub const HTTPS_PORT: u16 = 443;
 /// Maximum length of an endpoint URL. Microsoft Edge uses the longest URLs, at about 500 bytes.
@@ -68,8 +70,8 @@ pub struct Push {
     /// E-mail address or `https://` URL at which the operators of push services can contact you. Apple's service
     /// rejects pushes without a real one.
     pub contact: String,
-    /// Push services to allow in addition to those of the major browsers. An entry is a host name, `*.DOMAIN` or
-    /// an IP address, optionally followed by `:PORT`. The default port is 443.
+    /// Push services to allow in addition to those of the major browsers and Goguma. An entry is a host name,
+    /// `*.DOMAIN` or an IP address, optionally followed by `:PORT`. The default port is 443.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
     /// Private networks, such as `10.2.0.0/16`, to which the names of push services may resolve. Other private,
@@ -188,7 +190,7 @@ impl Push {
         let authority = authority.ok_or_else(|| {
             format!("The endpoint must be an https:// URL of at most {MAX_ENDPOINT_BYTES} bytes")
         })?;
-        let mut services = BROWSER_HOSTS.into_iter().chain(self.allowed_hosts.iter().map(String::as_str));
+        let mut services = DEFAULT_HOSTS.into_iter().chain(self.allowed_hosts.iter().map(String::as_str));
         let is_match = |service: &&str| {
             Authority::parse_pattern(service).is_some_and(|pattern| pattern.matches(&authority))
         };
@@ -232,6 +234,7 @@ mod tests {
             "https://updates.push.services.mozilla.com:443/wpush/v2/a",
             "https://WEB.push.apple.com/a",
             "https://wns2-par02p.notify.windows.com/w/?token=a%2b",
+            "https://pushgarden.emersion.fr/firebase/a/push?token=b",
             "https://push.example:8443/a",
             "https://10.0.0.7/a",
             "https://[fd00:0::7]/a",

@@ -18,7 +18,7 @@ use reqwest::{
 };
 use ring::error::Unspecified;
 
-use super::{encryption, vapid};
+use super::{encryption, rejection, vapid};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a push service retains a push for a device that is offline.
@@ -111,18 +111,20 @@ impl PushClient {
             request.send().await.map_err(|error| classify_transport_error(&error.without_url()))?;
 
         let status = response.status();
-        let cause = format!("it responded with {status}");
+        if status.is_success() {
+            return Ok(());
+        }
+        if [StatusCode::NOT_FOUND, StatusCode::GONE].contains(&status) {
+            return Err(SendError::Gone);
+        }
+        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let cause = rejection::describe(response).await;
         let is_temporary = status.is_server_error()
             || [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT].contains(&status);
-        match status {
-            _ if status.is_success() => Ok(()),
-            StatusCode::NOT_FOUND | StatusCode::GONE => Err(SendError::Gone),
-            _ if is_temporary => {
-                let seconds =
-                    response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-                Err(SendError::Temporary { cause, retry_after: seconds.map(Duration::from_secs) })
-            }
-            _ => Err(SendError::Rejected(cause)),
+        if is_temporary {
+            Err(SendError::Temporary { cause, retry_after: seconds.map(Duration::from_secs) })
+        } else {
+            Err(SendError::Rejected(cause))
         }
     }
 

@@ -9,8 +9,6 @@ use ring::{
     rand::{self, SystemRandom},
 };
 
-/// The record size in the header. Every push service accepts a body of this size.
-const RECORD_BYTES: u32 = 4_096;
 /// The padding delimiter that marks the last record.
 const LAST_RECORD_DELIMITER: u8 = 2;
 
@@ -35,7 +33,10 @@ pub(super) fn encrypt(payload: &[u8], target: &PushTarget) -> Result<Vec<u8>, Un
         Aad::empty(),
         &mut record,
     )?;
-    Ok([&salt[..], &RECORD_BYTES.to_be_bytes(), &[public_key.len() as u8], public_key, &record].concat())
+    // Any record size above the record's length is valid, but Goguma accepts only the length of the whole body.
+    let key_id = [&[public_key.len() as u8], public_key].concat();
+    let record_size = (salt.len() + size_of::<u32>() + key_id.len() + record.len()) as u32;
+    Ok([&salt[..], &record_size.to_be_bytes(), &key_id, &record].concat())
 }
 
 /// Derives `N` bytes, at most 32, with HKDF-SHA-256.

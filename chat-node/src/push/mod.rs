@@ -7,7 +7,7 @@
 //!    notifications, and holds the messages with many recipients while the worker finds those piece by piece.
 //! 3. `queue.rs` holds the notifications of each subscription, and `delivery.rs` sends and retries them.
 //! 4. `payload.rs` writes the IRC line, `encryption.rs` encrypts it, `vapid.rs` signs the request, and `client.rs`
-//!    posts it.
+//!    posts it. `rejection.rs` describes an error response.
 //!
 //! `stats.rs` has the counters. An endpoint's path is a secret, so it must never be logged.
 
@@ -20,6 +20,7 @@ mod fanout;
 pub(crate) mod mentions;
 mod payload;
 mod queue;
+mod rejection;
 mod rule;
 pub(crate) mod stats;
 #[cfg(test)]

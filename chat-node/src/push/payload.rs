@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use chat_protocol::{LineWriter, MsgId, UnixMillis};
 use chat_session::{INVITE_TAG, PushMessage};
-use chat_state::command::MessageKind;
 
 use super::rule::REPLACES_TAG;
 
@@ -12,9 +11,11 @@ use super::rule::REPLACES_TAG;
 ///
 /// The text is joined and shortened to fit one line, and the author's other tags are dropped. The result is therefore
 /// far below the 3,993 bytes that a push can carry.
+///
+/// Notices and invitations are pushed as `PRIVMSG` too, because every client shows that command. Goguma ignores a pushed
+/// `NOTICE`, and the web client's service worker ignores an `INVITE`.
 pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]> {
     let content = &message.content;
-    let verb = if content.kind == MessageKind::Notice { "NOTICE" } else { "PRIVMSG" };
     let mut line = Vec::new();
     LineWriter::begin(&mut line)
         .tag("time", &UnixMillis(message.time_ms).to_string())
@@ -22,7 +23,7 @@ pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]
         .tag_if_some("account", content.author().map(|account| &*account.name))
         .tag_if_some(REPLACES_TAG, original.map(|msgid| msgid.to_string()).as_deref())
         .tag_if_some(INVITE_TAG, message.invited_channel().as_deref())
-        .command(&content.prefix, verb)
+        .command(&content.prefix, "PRIVMSG")
         .param(&message.target_name())
         .trailing(&content.text.replace('\r', ""));
     line.strip_suffix(b"\r\n").unwrap_or(&line).into()
@@ -31,7 +32,7 @@ pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]
 #[cfg(test)]
 mod tests {
     use chat_protocol::{multiline, wire_sizes};
-    use chat_state::command::Message;
+    use chat_state::command::{Message, MessageKind};
 
     use super::*;
     use crate::push::testing::{channel_message, direct_message, privmsg};
@@ -49,6 +50,14 @@ mod tests {
             encode_to_string(&channel_message(7, privmsg("first\nsec\rond")), None),
             "@time=1970-01-01T00:00:00.007Z;msgid=1.0-7;account=bob :bob!u@h PRIVMSG #team :first second"
         );
+    }
+
+    #[test]
+    fn an_invitation_is_a_privmsg_with_its_channel() {
+        let tags = "+chatroom.dev/invite=#ops".to_owned();
+        let invitation = Message { kind: MessageKind::Notice, tags, ..privmsg("I have invited you to #ops") };
+        let line = encode_to_string(&direct_message(7, invitation), None);
+        assert!(line.ends_with("/invite=#ops :bob!u@h PRIVMSG ann :I have invited you to #ops"), "{line}");
     }
 
     #[test]

@@ -15,8 +15,8 @@ pub struct Push {
     #[schemars(length(min = 1, max = MAX_CONTACT_BYTES))]
     pub contact: String,
 
-    /// Push services to allow in addition to those of the major browsers. An entry is a host name, `*.DOMAIN` or
-    /// an IP address, optionally followed by `:PORT`. The default port is 443.
+    /// Push services to allow in addition to those of the major browsers and Goguma. An entry is a host name,
+    /// `*.DOMAIN` or an IP address, optionally followed by `:PORT`. The default port is 443.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_LIST_ENTRIES), inner(length(max = 261)))]
     pub allowed_hosts: Vec<String>,

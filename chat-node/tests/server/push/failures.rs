@@ -85,3 +85,15 @@ fn a_redirect_is_not_followed_even_to_an_allowed_host() {
     });
     assert_eq!(phone.request_count(), 1);
 }
+
+#[test]
+fn the_reason_for_a_rejection_is_logged_without_the_endpoint() {
+    let service = PushService::start();
+    let phone = service.device("phone");
+    phone.set_behavior(Behavior::Forbid(format!(r#"{{"reason":"BadJwtToken","path":"{}"}}"#, phone.path)));
+    let (room, mut ann) = start_room(&service, "");
+    create_subscriber(&room.node, "bob", &[&phone]);
+    say(&mut ann, "bob", "rejected");
+    wait_until("the reason is logged", || room.node.log_output().contains("BadJwtToken"));
+    assert!(!room.node.log_output().contains(&phone.path), "the log reveals an endpoint");
+}

@@ -38,6 +38,8 @@ pub(super) enum Behavior {
     #[default]
     Accept,
     Reject(u16),
+    /// Responds with 403 and this body.
+    Forbid(String),
     /// Responds with 429 and this `Retry-After`, in seconds.
     Throttle(u64),
     Redirect(String),
@@ -102,14 +104,14 @@ impl Shared {
             let mut body = vec![0; find_header(&head, "content-length").parse().expect("a length")];
             stream.read_exact(&mut body)?;
             let Some(response) = self.handle_request(head, &body) else { return Ok(()) };
-            stream
-                .get_mut()
-                .write_all(format!("HTTP/1.1 {response}\r\nContent-Length: 0\r\n\r\n").as_bytes())?;
+            let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
+            let response = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            stream.get_mut().write_all(response.as_bytes())?;
             stream.get_mut().flush()?;
         }
     }
 
-    /// Returns the status and headers of the response, or `None` to close the connection.
+    /// Returns the status, headers and body of the response, or `None` to close the connection.
     fn handle_request(&self, head: String, body: &[u8]) -> Option<String> {
         let path =
             head.strip_prefix("POST ").and_then(|rest| rest.split(' ').next()).expect("a POST").to_owned();
@@ -123,6 +125,7 @@ impl Shared {
                 Some("201 Created".to_owned())
             }
             Behavior::Reject(status) => Some(format!("{status} Rejected")),
+            Behavior::Forbid(body) => Some(format!("403 Forbidden\r\n\r\n{body}")),
             Behavior::Throttle(seconds) => Some(format!("429 Too Many Requests\r\nRetry-After: {seconds}")),
             Behavior::Redirect(url) => Some(format!("307 Temporary Redirect\r\nLocation: {url}")),
             Behavior::Hang => {
@@ -269,7 +272,8 @@ fn auth_secret(path: &str) -> Vec<u8> {
 /// Decrypts the body of a push, following RFC 8291, section 3.4.
 fn decrypt(body: &[u8], auth_secret: &[u8]) -> String {
     let (salt, rest) = body.split_at(16);
-    let (_record_size, rest) = rest.split_at(4);
+    let (record_size, rest) = rest.split_at(4);
+    assert_eq!(record_size, (body.len() as u32).to_be_bytes(), "Goguma rejects any other record size");
     let (sender_key, record) = rest[1..].split_at(rest[0].into());
     let ecdh_secret = &sender_key[1..33];
     let device_key = URL_SAFE_NO_PAD.decode(DEVICE_KEY).expect("Base64");

@@ -40,8 +40,8 @@ use crate::{
 /// Fuzzes the conversion of a webhook's body. The text must fit into one message, and its only control
 /// characters must be line feeds, tabs, bold and italics.
 pub fn hook_payload(input: &[u8]) {
-    let Ok(payload) = hooks::payload::parse(input) else { return };
-    let Some(text) = hooks::message::render(&payload) else { return };
+    let Ok(payload) = hooks::payload::parse(input, None) else { return };
+    let Some(text) = hooks::message::render(&payload).map(|message| message.text) else { return };
     assert!(!text.trim().is_empty());
     assert!(text.len() <= multiline::MAX_BYTES && text.split('\n').count() <= multiline::MAX_LINES);
     assert!(text.chars().all(|c| !c.is_control() || "\n\t\x02\x1d".contains(c)), "{text:?}");

@@ -193,6 +193,8 @@ features! {
     Auditoriums = 7,
     /// A resume reports [no gap](protocol.md#large-channels) for joins and departures that the client would not receive.
     SeparatePresenceGaps = 7,
+    /// A webhook notifies [only those whom its sender addressed](webhooks.md#mentions).
+    HookAddressees = 7,
 }
 
 #[cfg(test)]

@@ -71,7 +71,10 @@ pub use commands::invite::INVITE_TAG;
 pub use connection::job_owner::JobOwner;
 pub use files::{FileCommandError, FileCommandResult};
 pub use history::jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult};
-pub use hooks::{HookPost, HookResult};
+pub use hooks::{
+    HookPost, HookResult,
+    addressees::{HookAddressees, MENTIONS_TAG},
+};
 pub use log::{
     consistent_cut::{InconsistentSnapshot, find_consistent_cut},
     reorder_buffer::ReorderBuffer,

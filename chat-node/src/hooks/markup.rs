@@ -3,6 +3,7 @@
 //! Alerts are full of identifiers, globs and queries, so anything that is not clearly markup stays as it is.
 //! Every lookahead stops where the next construct of its kind could start, which keeps the time linear.
 
+use chat_protocol::name::is_valid_nick;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 pub(super) const BOLD: &str = "\x02";
@@ -15,6 +16,8 @@ const ENTITIES: [(&str, &str); 3] = [("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&"
 const URL_DELIMITERS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\'').add(b'<').add(b'>').add(b'`');
 /// Maximum number of punctuation characters that are skipped in search of a word boundary.
 const MAX_BOUNDARY_PUNCTUATION: usize = 6;
+/// Stands for a link or a mention in the result of [`extract_prose`]. It separates words, but is not whitespace.
+const OBJECT_REPLACEMENT: &str = "\u{fffc}";
 
 /// The markup that a text may contain. Each variant includes the ones before it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -29,8 +32,45 @@ pub(super) enum Syntax {
     Markdown,
 }
 
+/// A converted construct within a line.
+enum Inline {
+    /// Text that belongs to the sender's prose.
+    Prose(String),
+    /// Text whose words address nobody, such as a link with its label.
+    Literal(String),
+    /// A mention in angle brackets. `name` is a user's name, `here` or `channel`.
+    Mention { text: String, name: String },
+}
+
+impl Inline {
+    fn into_text(self) -> String {
+        let (Self::Prose(text) | Self::Literal(text) | Self::Mention { text, .. }) = self;
+        text
+    }
+}
+
+/// Returns the output for a construct.
+type RenderInline<'a> = dyn FnMut(Inline) -> String + 'a;
+
 /// Converts a sender's text. The result has no leading blank lines and no trailing whitespace.
 pub(super) fn convert(text: &str, syntax: Syntax) -> String {
+    convert_with(text, syntax, &mut Inline::into_text)
+}
+
+/// Converts a sender's text like [`convert`], but without its links and its mentions in angle brackets. Passes the name
+/// in each of those mentions to `on_mention`.
+pub(super) fn extract_prose(text: &str, syntax: Syntax, mut on_mention: impl FnMut(&str)) -> String {
+    convert_with(text, syntax, &mut |inline| match inline {
+        Inline::Prose(text) => text,
+        Inline::Literal(_) => OBJECT_REPLACEMENT.to_owned(),
+        Inline::Mention { name, .. } => {
+            on_mention(&name);
+            OBJECT_REPLACEMENT.to_owned()
+        }
+    })
+}
+
+fn convert_with(text: &str, syntax: Syntax, render: &mut RenderInline<'_>) -> String {
     let text = remove_controls(text);
     let mut rest = text.as_str();
     let mut parts = Vec::new();
@@ -44,10 +84,10 @@ pub(super) fn convert(text: &str, syntax: Syntax) -> String {
         {
             code = lines;
         }
-        parts.extend([convert_lines(before, syntax), code_block(&decode_entities(code))]);
+        parts.extend([convert_lines(before, syntax, render), code_block(&decode_entities(code))]);
         rest = after.trim_start_matches(' ');
     }
-    parts.push(convert_lines(rest, syntax));
+    parts.push(convert_lines(rest, syntax, render));
     join_non_blank(parts, "\n")
 }
 
@@ -78,7 +118,7 @@ pub(super) fn apply_style(text: &str, code: &str) -> String {
     map_lines(text, style)
 }
 
-pub(super) fn map_lines(text: &str, map: impl Fn(&str) -> String) -> String {
+pub(super) fn map_lines(text: &str, mut map: impl FnMut(&str) -> String) -> String {
     let mut output = String::new();
     for line in text.split('\n') {
         output.push_str(&map(line));
@@ -105,11 +145,11 @@ pub(super) fn format_link(label: &str, url: &str) -> String {
     }
 }
 
-/// Converts the name in a special mention such as `<!everyone>` to `@here` or `@channel`.
-pub(super) fn broadcast_mention(name: &str) -> Option<&'static str> {
+/// Converts the name in a special mention such as `<!everyone>` to `here` or `channel`.
+pub(super) fn broadcast_name(name: &str) -> Option<&'static str> {
     match name {
-        "here" => Some("@here"),
-        "channel" | "everyone" | "group" => Some("@channel"),
+        "here" => Some("here"),
+        "channel" | "everyone" | "group" => Some("channel"),
         _ => None,
     }
 }
@@ -118,25 +158,25 @@ fn decode_entities(text: &str) -> String {
     ENTITIES.iter().fold(text.to_owned(), |text, (entity, character)| text.replace(entity, character))
 }
 
-fn convert_lines(text: &str, syntax: Syntax) -> String {
+fn convert_lines(text: &str, syntax: Syntax, render: &mut RenderInline<'_>) -> String {
     let converted = map_lines(text, |line| {
         let line = line.trim_end();
         let heading = line.strip_prefix('#').and_then(|rest| rest.trim_start_matches('#').strip_prefix(' '));
         match heading.filter(|_| syntax == Syntax::Markdown) {
-            Some(heading) => apply_style(&convert_line(heading, syntax).replace(BOLD, ""), BOLD),
-            None => convert_line(line, syntax),
+            Some(heading) => apply_style(&convert_line(heading, syntax, render).replace(BOLD, ""), BOLD),
+            None => convert_line(line, syntax, render),
         }
     });
     converted.trim_matches('\n').to_owned()
 }
 
-fn convert_line(line: &str, syntax: Syntax) -> String {
+fn convert_line(line: &str, syntax: Syntax, render: &mut RenderInline<'_>) -> String {
     let mut output = String::new();
     let mut emphasis = Emphasis::default();
     let mut rest = line;
     while let Some(first) = rest.chars().next() {
         let parsed = match first {
-            '&' => parse_entity(rest),
+            '&' => parse_escaped_mention(rest).or_else(|| parse_entity(rest)),
             '`' => parse_code(rest),
             'h' => parse_bare_url(rest),
             ':' if is_word_boundary(output.chars().rev(), "(>*_") => parse_emoji(rest),
@@ -150,8 +190,17 @@ fn convert_line(line: &str, syntax: Syntax) -> String {
             }
             _ => None,
         };
-        if let Some((converted, after)) = parsed {
-            output.push_str(&converted);
+        if let Some((inline, after)) = parsed {
+            // Without its brackets, a mention or URL would merge with the words around it.
+            if matches!(inline, Inline::Mention { .. })
+                && output.ends_with(|c: char| c.is_ascii_alphanumeric())
+            {
+                output.push(' ');
+            }
+            output.push_str(&render(inline));
+            if first == '<' && after.starts_with(|c: char| c.is_alphanumeric() || c == '<') {
+                output.push(' ');
+            }
             rest = after;
         } else {
             output.push(first);
@@ -222,8 +271,8 @@ fn is_word_boundary(neighbors: impl Iterator<Item = char>, punctuation: &str) ->
     neighbor.is_some_and(|c| !c.is_alphanumeric() && !c.is_ascii_punctuation())
 }
 
-/// The converted text of the construct at the start of the input, and the input that follows it.
-type Parsed<'a> = Option<(String, &'a str)>;
+/// The construct at the start of the input, and the input that follows it.
+type Parsed<'a> = Option<(Inline, &'a str)>;
 
 fn split_while(text: &str, is_included: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|c| !is_included(c)).unwrap_or(text.len()))
@@ -236,21 +285,33 @@ fn is_url(text: &str) -> bool {
 }
 
 fn parse_entity(text: &str) -> Parsed<'_> {
-    ENTITIES
-        .into_iter()
-        .find_map(|(entity, character)| Some((character.to_owned(), text.strip_prefix(entity)?)))
+    ENTITIES.into_iter().find_map(|(entity, character)| {
+        Some((Inline::Prose(character.to_owned()), text.strip_prefix(entity)?))
+    })
 }
 
+/// Parses a mention whose brackets are escaped, as in `&lt;@ann&gt;`. That is how Slack's senders quote a mention.
+fn parse_escaped_mention(text: &str) -> Parsed<'_> {
+    let rest = text.strip_prefix("&lt;").filter(|rest| rest.starts_with(['@', '!']))?;
+    let (contents, after) = split_while(rest, |c| !c.is_whitespace() && !"&<`".contains(c));
+    let after = after.strip_prefix("&gt;")?;
+    Some((Inline::Literal(format!("<{contents}>")), after))
+}
+
+/// Parses code between single or double backticks.
 fn parse_code(text: &str) -> Parsed<'_> {
-    let (code, after) = text[1..].split_once('`')?;
-    Some((format!("`{}`", decode_entities(code)), after))
+    ["``", "`"].into_iter().find_map(|delimiter| {
+        let (code, after) = split_while(text.strip_prefix(delimiter)?, |c| c != '`');
+        let after = after.strip_prefix(delimiter)?;
+        Some((Inline::Prose(format!("{delimiter}{}{delimiter}", decode_entities(code))), after))
+    })
 }
 
 fn parse_bare_url(text: &str) -> Parsed<'_> {
     is_url(text).then(|| {
         let (word, _) = split_while(text, |c| !c.is_whitespace() && c != '<');
         let url = word.trim_end_matches(['*', '_', '.', ',', ')']);
-        (decode_entities(url), &text[url.len()..])
+        (Inline::Prose(decode_entities(url)), &text[url.len()..])
     })
 }
 
@@ -261,31 +322,43 @@ fn parse_emoji(text: &str) -> Parsed<'_> {
     // The table has GitHub's names, which are shorter than Slack's `large_green_circle` and `robot_face`.
     let github_name = name.trim_start_matches("large_").trim_end_matches("_face");
     let emoji = emojis::get_by_shortcode(name).or_else(|| emojis::get_by_shortcode(github_name))?;
-    Some((emoji.as_str().to_owned(), after))
+    Some((Inline::Prose(emoji.as_str().to_owned()), after))
 }
 
 /// Parses `<URL|label>`, `<@user>`, `<#channel>` and `<!command|label>`.
 fn parse_angle_brackets(text: &str, syntax: Syntax) -> Parsed<'_> {
     let (contents, after) = split_at_closing_bracket(&text[1..])?;
     let (target, label) = contents.split_once('|').unwrap_or((contents, ""));
-    let label = convert_line(label.trim(), syntax);
-    let converted = match target.split_at_checked(1)? {
+    let label = convert_line(label.trim(), syntax, &mut Inline::into_text);
+    let mention =
+        |shown: &str, name: &str| Inline::Mention { text: format!("@{shown}"), name: name.to_owned() };
+    let inline = match target.split_at_checked(1)? {
         _ if label.is_empty() && target.trim_end().contains(' ') => return None,
-        _ if is_url(target) => format_link(&label, target),
-        ("!", command) if command.contains('^') && !label.is_empty() => label,
+        _ if is_url(target) => Inline::Literal(format_link(&label, target)),
         ("!", command) => match command.strip_prefix("subteam^") {
-            Some(group) => format!("@{group}"),
-            None => broadcast_mention(command.trim())?.to_owned(),
+            Some(group) if label.is_empty() => mention(group, group),
+            Some(_) => Inline::Mention { name: label.trim_start_matches('@').to_owned(), text: label },
+            None if command.contains('^') && !label.is_empty() => Inline::Literal(label),
+            None => broadcast_name(command.trim()).map(|name| mention(name, name))?,
         },
         (sigil @ ("@" | "#"), id) if !id.is_empty() && !id.contains(' ') => {
-            let name = if label.is_empty() { id } else { label.trim_start_matches(sigil) };
-            format!("{sigil}{name}")
+            let shown = if label.is_empty() { id } else { label.trim_start_matches(sigil) };
+            match sigil {
+                "@" => mention(shown, if is_user_name(id) { id } else { shown }),
+                _ => Inline::Literal(format!("#{shown}")),
+            }
         }
         _ => return None,
     };
-    // Without its brackets, a mention or URL would merge with the word that follows it.
-    let separator = if after.starts_with(|c: char| c.is_alphanumeric() || c == '<') { " " } else { "" };
-    Some((converted + separator, after))
+    Some((inline, after))
+}
+
+/// Returns whether the `id` in `<@id|label>` is a user's name. If it is one of Slack's IDs, such as `U024BE7LH`, only the
+/// label can identify a user.
+fn is_user_name(id: &str) -> bool {
+    let is_slack_id =
+        id.starts_with(['U', 'W']) && id.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit());
+    is_valid_nick(id, usize::MAX) && !is_slack_id
 }
 
 /// Splits the text that follows a `<` at the matching `>`. Alert templates do not escape the labels of links,
@@ -309,5 +382,8 @@ fn parse_markdown_link(text: &str) -> Parsed<'_> {
     let (label, after) = split_while(&text[1..], |c| c != '[' && c != ']');
     let (url, after) = split_while(after.strip_prefix("](")?, |c| !" [()".contains(c));
     let after = after.strip_prefix(')')?;
-    is_url(url).then(|| (format_link(&convert_line(label, Syntax::Markdown), url), after))
+    is_url(url).then(|| {
+        let label = convert_line(label, Syntax::Markdown, &mut Inline::into_text);
+        (Inline::Literal(format_link(&label, url)), after)
+    })
 }

@@ -3,14 +3,15 @@
 //! `route.rs` handles a request in these steps:
 //!
 //! 1. `tokens.rs` finds the hook that the token belongs to.
-//! 2. `payload.rs` decodes the body.
+//! 2. `payload/` decodes the body.
 //! 3. `message/mod.rs` converts the payload to text, with `blocks.rs` for Block Kit and `markup.rs` for inline
-//!    formatting.
+//!    formatting. `addressees.rs` collects whom the sender addressed.
 //! 4. A worker appends the text to the log. The state machine enforces the rate limit and the idempotency
 //!    keys, so both apply across nodes.
 //!
 //! `outcome.rs` defines the responses. The path of a request contains the token, so it must never be logged.
 
+mod addressees;
 mod blocks;
 mod markup;
 pub(crate) mod message;

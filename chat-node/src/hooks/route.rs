@@ -11,6 +11,7 @@ use http_body_util::BodyExt;
 use hyper::{
     HeaderMap, Method, Request, Response,
     body::{Body as HttpBody, Bytes, Incoming},
+    header::CONTENT_TYPE,
 };
 use tokio::{
     sync::{Semaphore, SemaphorePermit, oneshot},
@@ -19,9 +20,10 @@ use tokio::{
 };
 
 use super::{
-    Hooks, message,
+    Hooks,
+    message::{self, RenderedMessage},
     outcome::Outcome,
-    payload::{self, MAX_BODY_BYTES},
+    payload::{self, MAX_BODY_BYTES, charset},
 };
 use crate::{
     admin::shared_state::SharedState,
@@ -67,7 +69,9 @@ async fn post(
 ) -> Result<Outcome, Outcome> {
     let hooks = &shared_state.hooks;
     let idempotency_key = parse_idempotency_key(headers)?;
-    let text = Arc::new(read_message(body, hooks).await?);
+    let message = read_message(body, declared_charset(headers), hooks).await?;
+    let text = Arc::new(message.text);
+    let addressees = message.addressees.map(Arc::new);
     if hooks.is_stopped.load(Ordering::SeqCst) {
         return Err(Outcome::Unavailable("this node is shutting down".to_owned()));
     }
@@ -78,6 +82,7 @@ async fn post(
         shared_state.worker_pool.post_hook_message(HookRequest {
             hook: hook.clone(),
             text: Arc::clone(&text),
+            addressees: addressees.clone(),
             idempotency_key: idempotency_key.clone(),
             reply,
             slot,
@@ -126,8 +131,16 @@ fn parse_idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Outcome>
     }
 }
 
-/// Reads the body and converts it to the message's text.
-async fn read_message(body: &mut Incoming, hooks: &Hooks) -> Result<String, Outcome> {
+fn declared_charset(headers: &HeaderMap) -> Option<String> {
+    charset::declared_by(&headers.get(CONTENT_TYPE)?.to_str().ok()?.parse().ok()?)
+}
+
+/// Reads the body and converts it to a message.
+async fn read_message(
+    body: &mut Incoming,
+    charset: Option<String>,
+    hooks: &Hooks,
+) -> Result<RenderedMessage, Outcome> {
     let (bytes, _reserved) =
         timeout(BODY_TIMEOUT, read_body(body, &hooks.body_bytes)).await.map_err(|_| {
             Outcome::Unavailable(format!(
@@ -136,14 +149,14 @@ async fn read_message(body: &mut Incoming, hooks: &Hooks) -> Result<String, Outc
             ))
         })??;
     if bytes.len() <= MAX_SMALL_BODY_BYTES {
-        return convert_body(&bytes);
+        return convert_body(&bytes, charset.as_deref());
     }
     // Converting a large body here would block the thread that accepts all of the node's connections.
     let guard = Arc::clone(&hooks.conversion_lock).lock_owned().await;
     let conversion = task::spawn_blocking(move || {
         // The conversion continues if the sender disconnects, so the task must hold the lock.
         let _guard = guard;
-        convert_body(&bytes)
+        convert_body(&bytes, charset.as_deref())
     });
     conversion.await.map_err(|_| Outcome::Unavailable("the message could not be converted".to_owned()))?
 }
@@ -175,8 +188,8 @@ async fn read_body(
     Ok((bytes, reserved))
 }
 
-fn convert_body(body: &[u8]) -> Result<String, Outcome> {
-    message::render(&payload::parse(body)?).ok_or_else(|| {
+fn convert_body(body: &[u8], charset: Option<&str>) -> Result<RenderedMessage, Outcome> {
+    message::render(&payload::parse(body, charset)?).ok_or_else(|| {
         Outcome::InvalidPayload(
             r#"the message has no text; send "text", "attachments" or "blocks" in Slack's format"#.to_owned(),
         )

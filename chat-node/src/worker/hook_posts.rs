@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use chat_session::{HookPost, HookRate, HookResult, Now, Worker};
+use chat_session::{HookAddressees, HookPost, HookRate, HookResult, Now, Worker};
 use contract::hooks::Hook;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -12,6 +12,7 @@ pub(crate) struct HookRequest {
     pub(crate) hook: Hook,
     /// Shared with the HTTP handler, which may have to retry.
     pub(crate) text: Arc<String>,
+    pub(crate) addressees: Option<Arc<HookAddressees>>,
     pub(crate) idempotency_key: Option<String>,
     pub(crate) reply: oneshot::Sender<HookResult>,
     /// Bounds the number of requests that are queued for the worker or waiting for their result.
@@ -39,13 +40,20 @@ pub(super) struct HookPosts {
 
 impl HookPosts {
     pub(super) fn post(&mut self, core: &mut Worker, request: HookRequest, now: Now) {
-        let HookRequest { hook, text, idempotency_key, reply, slot } = request;
+        let HookRequest { hook, text, addressees, idempotency_key, reply, slot } = request;
         let request = self.next_request;
         self.next_request += 1;
         self.pending.insert(request, PendingPost { reply, _slot: slot });
         let rate = HookRate { per_minute: hook.messages_per_minute, burst: hook.burst };
-        let post =
-            HookPost { request, hook: hook.name.into(), channel: hook.channel, text, idempotency_key, rate };
+        let post = HookPost {
+            request,
+            hook: hook.name.into(),
+            channel: hook.channel,
+            text,
+            addressees,
+            idempotency_key,
+            rate,
+        };
         core.post_hook_message(now, post);
     }
 

@@ -393,15 +393,7 @@ fn channel_commands() -> Vec<ChannelCommand> {
         ChannelCommand::PartAccount { account: ACCOUNT, name: "#lounge".into() },
         redaction(),
         ChannelCommand::DropMessageIds { sessions: vec![(UserId(1), SessionId(2))] },
-        ChannelCommand::PostHookMessage(Box::new(HookMessage {
-            worker: 1,
-            request: 2,
-            hook: "alerts".into(),
-            channel,
-            text: "disk full".into(),
-            idempotency_key: Some(IdempotencyKey([3; 16])),
-            rate: HookRate { per_minute: 4, burst: 5 },
-        })),
+        ChannelCommand::PostHookMessage(hook_message()),
         ChannelCommand::Keep { channel, founder: AccountId { name: "ann".into(), registered_at_ms: 1 } },
         ChannelCommand::JoinAndKeep {
             founder: AccountId { name: "ann".into(), registered_at_ms: 1 },
@@ -420,7 +412,23 @@ fn channel_commands() -> Vec<ChannelCommand> {
             prefix: "ann!~a@host".into(),
             cause: QuitCause::Deliberate,
         },
+        ChannelCommand::PostTaggedHookMessage {
+            message: hook_message(),
+            tags: "chatroom.dev/mentions=ann".into(),
+        },
     ]
+}
+
+fn hook_message() -> Box<HookMessage> {
+    Box::new(HookMessage {
+        worker: 1,
+        request: 2,
+        hook: "alerts".into(),
+        channel: CHANNEL,
+        text: "disk full".into(),
+        idempotency_key: Some(IdempotencyKey([3; 16])),
+        rate: HookRate { per_minute: 4, burst: 5 },
+    })
 }
 
 fn entry() -> Entry {

@@ -2,7 +2,7 @@
 // Pure functions.
 
 import { byteLength, isChannel, parseSource, statusTarget } from '../irc.js';
-import { findMentions } from '../notifications/mentions.js';
+import { mentionsOf } from '../notifications/mentions.js';
 import { isOwnMessage } from '../notifications/notification-rule.js';
 import { matchingMasks } from './authors.js';
 
@@ -131,7 +131,7 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
     to: to.prefix,
     addressing: {
       time,
-      mentions: findMentions(body, [state.nick, state.account]),
+      mentions: mentionsOf(tags, body, [state.nick, state.account]),
       canBroadcast: isChannel(to.target, state.support) && !(NO_BROADCAST_TAG in tags),
       isRecipientActive: false,
     },

@@ -28,6 +28,25 @@ const LINK_TARGET = /\]\(https?:\/\/[^\s()]*\)/gi;
 const EMAIL_ADDRESS = /(?<![\w.+-])[\w.+-]*\w@[\w-]+\.[a-z0-9][\w.-]*/gi;
 const FULL_WIDTH_ASCII = /[\uff01-\uff5e]/g;
 const FULL_WIDTH_OFFSET = 0xfee0;
+/** Tag with which the server lists whom a webhook's message addresses. It replaces the mentions in the text. */
+const MENTIONS_TAG = 'chatroom.dev/mentions';
+
+/**
+ * Returns the mentions of a message: those that the server has listed, or else those in its text.
+ * @param {Record<string, string>} tags
+ * @param {string} text
+ * @param {string[]} names The recipient's nick and account name.
+ * @returns {Mentions}
+ */
+export function mentionsOf(tags, text, names) {
+  if (!(MENTIONS_TAG in tags)) return findMentions(text, names);
+  const listed = tags[MENTIONS_TAG].split(',');
+  return {
+    name: names.some((name) => name !== '' && listed.includes(fold(name))),
+    here: listed.includes('@here'),
+    channel: listed.includes('@channel'),
+  };
+}
 
 /**
  * @param {string} text

@@ -44,7 +44,7 @@ function receive({ conversation, level, kind, recipient, author, ignored, replyT
   const after = watchNotifications(page);
   const msgids = [];
   for (const [index, version] of versions.entries()) {
-    const { text, noBroadcast, recipientActive } = { ...defaults.version, ...version };
+    const { text, noBroadcast, mentionsTag, recipientActive } = { ...defaults.version, ...version };
     const number = 10 * (index + 1);
     const command = {
       message: `PRIVMSG ${target} :${text}`,
@@ -57,6 +57,7 @@ function receive({ conversation, level, kind, recipient, author, ignored, replyT
       replyTo && '+reply=0.0-1',
       kind === 'reaction' && `+draft/react=${text}`,
       noBroadcast && '+chatroom.dev/no-broadcast',
+      mentionsTag !== null && `chatroom.dev/mentions=${mentionsTag}`,
       index > 0 && `+chatroom.dev/replaces=${msgids}`,
     ];
     after(recipientActive ? ':s 305 ann :Back' : ':s 306 ann :Away', lineFrom(author, number, command, tags));

@@ -260,6 +260,11 @@ pub enum ChannelCommand {
         prefix: Arc<str>,
         cause: QuitCause,
     },
+    /// A `PostHookMessage` whose message has `tags`, in wire format. The tags say whom the message addresses.
+    PostTaggedHookMessage {
+        message: Box<HookMessage>,
+        tags: String,
+    },
 }
 
 impl ChannelCommand {
@@ -270,6 +275,14 @@ impl ChannelCommand {
             | Self::ForgetSignedInUser { user, .. }
             | Self::ForgetUserOfAccount { user, .. }
             | Self::RemoveUser { user, .. } => Some(*user),
+            _ => None,
+        }
+    }
+
+    /// Returns the webhook's message if this command posts one.
+    pub fn hook_message(&self) -> Option<&HookMessage> {
+        match self {
+            Self::PostHookMessage(message) | Self::PostTaggedHookMessage { message, .. } => Some(message),
             _ => None,
         }
     }
@@ -315,6 +328,7 @@ impl ChannelCommand {
             Self::DropMessageIds { .. } => Some(Feature::MessageIdCleanup),
             Self::RemoveUser { .. } => Some(Feature::QuitCauses),
             Self::PostHookMessage(_) => Some(Feature::Webhooks),
+            Self::PostTaggedHookMessage { .. } => Some(Feature::HookAddressees),
             Self::Keep { .. } | Self::JoinAndKeep { .. } | Self::Transfer { .. } => {
                 Some(Feature::KeptChannels)
             }

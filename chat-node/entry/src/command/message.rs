@@ -29,7 +29,8 @@ pub struct Message {
     pub text: String,
     /// Client-only tags in wire format, for example `+typing=active;+draft/reply=…`.
     ///
-    /// For a REDACT, this field instead identifies the deleted message, and is written by the server.
+    /// For a REDACT, this field instead identifies the deleted message, and is written by the server. The server
+    /// also writes the tags of a webhook's message.
     pub tags: String,
     /// Value of the `chatroom.dev/id` tag, which the client sets so that retries can be deduplicated.
     pub id: Option<u64>,

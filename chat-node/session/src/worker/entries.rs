@@ -120,7 +120,8 @@ impl Worker {
             self.mark_declared_dead();
         }
         if is_from_this_node
-            && let Command::Channel(ChannelCommand::PostHookMessage(message)) = &proposal.command
+            && let Command::Channel(command) = &proposal.command
+            && let Some(message) = command.hook_message()
         {
             self.hooks.on_outcome(&self.room, &mut self.clients.counters, message, &outcome);
         }
@@ -214,7 +215,13 @@ impl Worker {
             (None, Command::Directory(command)) => command
                 .session_to_open()
                 .and_then(|open| self.registrations.take_waiting_connection(&self.clients, open.request)),
-            (None, Command::Channel(ChannelCommand::PostHookMessage(message))) => {
+            (
+                None,
+                Command::Channel(
+                    ChannelCommand::PostHookMessage(message)
+                    | ChannelCommand::PostTaggedHookMessage { message, .. },
+                ),
+            ) => {
                 return self.hooks.fail_hook_request(message, reject_reason);
             }
             // Background jobs are retried by their owner.

@@ -1,7 +1,7 @@
 //! Tests of webhook messages: delivery, acknowledgement, rate limits and idempotency keys.
 
 use chat_features::FeatureLevel;
-use chat_session::{ConnectionId, HookPost, HookRate, HookResult};
+use chat_session::{ConnectionId, HookAddressees, HookPost, HookRate, HookResult};
 use chat_state::{
     channels::MAX_IDEMPOTENCY_KEYS,
     settings::{DeclaredChannel, Settings},
@@ -38,6 +38,7 @@ impl Fixture {
             hook: "prometheus".into(),
             channel: "#Alerts".into(),
             text: text.to_owned().into(),
+            addressees: None,
             idempotency_key: key.map(str::to_owned),
             rate: self.rate,
         }
@@ -51,6 +52,13 @@ impl Fixture {
 
     fn post(&mut self, text: &str, key: Option<&str>) -> Vec<HookResult> {
         self.submit(self.request(text, key))
+    }
+
+    /// Posts a message whose text differs from its addressees, and returns the lines that `ann` receives.
+    fn post_to(&mut self, text: &str, addressees: HookAddressees) -> String {
+        let post = HookPost { addressees: Some(addressees.into()), ..self.request(text, None) };
+        assert_eq!(self.submit(post), [HookResult::Posted]);
+        self.room.run(self.ann, &[])
     }
 
     fn results(&mut self) -> Vec<HookResult> {
@@ -75,6 +83,46 @@ fn a_message_is_delivered_and_stored_as_a_bots() {
     for lines in [delivered, fixture.history()] {
         assert!(lines.contains("bot :prometheus/hook!hook@hook PRIVMSG #alerts :disk full\r\n"), "{lines}");
     }
+}
+
+#[test]
+fn the_addressees_are_delivered_and_stored() {
+    let mut fixture = Fixture::new();
+    let addressees =
+        HookAddressees { here: false, channel: true, names: r"a\b".into(), words: "ann disk".into() };
+    let delivered = fixture.post_to("bob", addressees);
+    fixture.room.restart();
+    for lines in [delivered, fixture.history()] {
+        assert!(lines.contains(r";chatroom.dev/mentions=@channel,ann,a\\b :prometheus/hook"), "{lines}");
+    }
+}
+
+#[test]
+fn a_literal_broadcast_is_disabled_for_older_clients_too() {
+    let lines = Fixture::new().post_to("@channel", HookAddressees::default());
+    assert!(lines.contains(";+chatroom.dev/no-broadcast;chatroom.dev/mentions :prometheus/hook"), "{lines}");
+}
+
+#[test]
+fn unknown_names_do_not_displace_an_addressed_user() {
+    let names = (0..2_000).map(|number| format!("user{number} ")).collect();
+    let lines =
+        Fixture::new().post_to("a", HookAddressees { names, words: "ann".into(), ..Default::default() });
+    assert!(lines.contains(";chatroom.dev/mentions=ann,user0,user1,"), "{lines}");
+}
+
+#[test]
+fn a_user_cannot_list_addressees() {
+    let mut fixture = Fixture::new();
+    fixture.room.run(fixture.ann, &["@chatroom.dev/mentions=@channel PRIVMSG #alerts :hello"]);
+    let history = fixture.history();
+    assert!(history.contains(":hello") && !history.contains("mentions"), "{history}");
+}
+
+#[test]
+fn a_room_at_level_6_posts_the_text_without_the_addressees() {
+    let lines = Fixture::at_level(FeatureLevel(6)).post_to("@channel", HookAddressees::default());
+    assert!(lines.contains("bot :prometheus/hook!hook@hook PRIVMSG #alerts :@channel\r\n"), "{lines}");
 }
 
 #[test]

@@ -1,21 +1,30 @@
-//! Converts a payload in Slack's format to the text of one chat message.
+//! Converts a payload in Slack's format to one chat message: its text, and whom it addresses.
 //!
 //! The fields `channel` and `username` are never read: the hook's declaration decides both.
 
 #[cfg(test)]
+mod addressee_tests;
+#[cfg(test)]
 mod tests;
 
 use chat_protocol::multiline;
+use chat_session::HookAddressees;
 use serde_json::Value;
 
 use super::{
+    addressees::{Addressees, Scope},
     blocks,
     markup::{self, BOLD, CODE_FENCE, ITALIC, Syntax, apply_style, format_link, join_non_blank},
-    payload::{as_items, as_text},
+    payload::{as_items, as_text, is_enabled},
 };
 
-/// Size above which a text is truncated. The rest of a multiline message is reserved for the truncation notice.
+/// Size above which a text is truncated. The rest of a multiline message is reserved for the truncation notice
+/// and the appended mentions.
 const MAX_TEXT_BYTES: usize = multiline::MAX_BYTES - 384;
+/// Maximum size of the line with the mentions that the text would otherwise lack.
+const MAX_APPENDED_MENTION_BYTES: usize = 300;
+/// Maximum size of the start of a word that is dropped so that the truncation does not split the word.
+const MAX_SPLIT_WORD_BYTES: usize = 256;
 /// Number of lines above which a text is truncated. The remaining lines of a multiline message are reserved for
 /// the truncation notice, and for long lines, which are sent as several IRC lines.
 const MAX_TEXT_LINES: usize = multiline::MAX_LINES - 50;
@@ -28,38 +37,84 @@ const BLUE_STATUS: &str = "🔵";
 /// Minimum difference between the RGB components of a colour that does not count as grey.
 const MIN_CHROMA: i32 = 40;
 
-/// Returns the text of the message, or `None` if the payload contains no text.
-pub(crate) fn render(payload: &Value) -> Option<String> {
-    let syntax = if payload["mrkdwn"] == false { Syntax::Links } else { Syntax::Mrkdwn };
-    // As in Slack, `text` is only a fallback if there are blocks.
-    let mut body = blocks::render_lines(&payload["blocks"]);
-    if !body.contains(char::is_alphanumeric) {
-        body = join_non_blank([markup::convert(&as_text(&payload["text"]), syntax), body], "\n");
-    }
-    let attachments =
-        as_items(&payload["attachments"]).map(|attachment| render_attachment(attachment, syntax));
-    let text = join_non_blank([body].into_iter().chain(attachments), "\n");
-    (!text.is_empty()).then(|| truncate(text.trim_start_matches('\n')))
+/// The message for a payload.
+#[derive(Debug)]
+pub(crate) struct RenderedMessage {
+    pub(crate) text: String,
+    /// Whom the sender addressed, or `None` if `text` mentions exactly those users.
+    pub(crate) addressees: Option<HookAddressees>,
 }
 
-fn render_attachment(attachment: &Value, syntax: Syntax) -> String {
-    let convert = |key: &str, syntax| markup::convert(&as_text(&attachment[key]), syntax);
+/// The settings of a payload that apply to its attachments.
+#[derive(Clone, Copy)]
+struct Options {
+    /// The markup of ordinary text.
+    syntax: Syntax,
+    /// Which mentions count in titles, footers and other captions.
+    caption_scope: Scope,
+}
+
+/// Returns the message, or `None` if the payload contains no text.
+pub(crate) fn render(payload: &Value) -> Option<RenderedMessage> {
+    let links_names = is_enabled(&payload["link_names"]) || payload["parse"] == "full";
+    let options = Options {
+        syntax: if payload["mrkdwn"] == false { Syntax::Links } else { Syntax::Mrkdwn },
+        caption_scope: if links_names { Scope::AtSigns } else { Scope::Explicit },
+    };
+    let mut addressees = Addressees::default();
+    let mut parts = vec![render_body(payload, options, &mut addressees)];
+    for attachment in as_items(&payload["attachments"]) {
+        parts.push(render_attachment(attachment, options, &mut addressees));
+    }
+    let text = join_non_blank(parts, "\n");
+    if text.is_empty() {
+        return None;
+    }
+    let text = truncate(text.trim_start_matches('\n'));
+    // Readers should see why they were notified, and IRC clients find mentions only in the text.
+    let missing_mentions = addressees.missing_mentions(&text, MAX_APPENDED_MENTION_BYTES);
+    let text = join_non_blank([text, missing_mentions], "\n");
+    Some(RenderedMessage { addressees: addressees.unless_evident_from(&text), text })
+}
+
+/// Converts `blocks` and `text`. As in Slack, `text` is only a fallback if there are blocks.
+fn render_body(payload: &Value, options: Options, addressees: &mut Addressees) -> String {
+    let blocks = blocks::render_lines(&payload["blocks"], addressees);
+    let text = as_text(&payload["text"]);
+    if blocks.contains(char::is_alphanumeric) {
+        // A fallback often repeats the literal text of the blocks.
+        addressees.add_field(&text, options.syntax, Scope::Explicit);
+        return blocks;
+    }
+    join_non_blank([addressees.convert_field(&text, options.syntax, Scope::AllWords), blocks], "\n")
+}
+
+fn render_attachment(attachment: &Value, options: Options, addressees: &mut Addressees) -> String {
+    if attachment.is_string() {
+        return render_text(attachment, options, addressees);
+    }
     let link = |label: &str, key: &str| format_link(label, &as_text(&attachment[key]));
 
-    let title = apply_style(&convert("title", Syntax::Links), BOLD);
-    let fields = as_items(&attachment["fields"]).map(|field| render_field(field, syntax));
-    let content = [convert("text", syntax), blocks::render_lines(&attachment["blocks"])];
-    let mut content = join_non_blank(content.into_iter().chain(fields), "\n");
+    let pretext = render_text(&attachment["pretext"], options, addressees);
+    let title = apply_style(&render_caption(&attachment["title"], options, addressees), BOLD);
+    let mut content = vec![
+        render_text(&attachment["text"], options, addressees),
+        blocks::render_lines(&attachment["blocks"], addressees),
+    ];
+    for field in as_items(&attachment["fields"]) {
+        content.push(render_field(field, options, addressees));
+    }
+    let mut content = join_non_blank(content, "\n");
     if title.is_empty() && content.is_empty() {
-        content = convert("fallback", Syntax::Links);
+        content = render_caption(&attachment["fallback"], options, addressees);
     }
     let parts = [
         link(&title, "title_link"),
-        link(&convert("author_name", Syntax::Links), "author_link"),
+        link(&render_caption(&attachment["author_name"], options, addressees), "author_link"),
         content,
         link("", "image_url"),
-        blocks::render_row(&attachment["actions"]),
-        convert("footer", Syntax::Links),
+        blocks::render_row(&attachment["actions"], addressees),
+        render_caption(&attachment["footer"], options, addressees),
     ];
     let mut body = join_non_blank(parts, "\n");
     if let Some(status) = status_emoji(&as_text(&attachment["color"]))
@@ -68,19 +123,32 @@ fn render_attachment(attachment: &Value, syntax: Syntax) -> String {
     {
         body = prepend_label(status, body);
     }
-    join_non_blank([convert("pretext", syntax), body], "\n")
+    join_non_blank([pretext, body], "\n")
 }
 
-fn render_field(field: &Value, syntax: Syntax) -> String {
-    let title = markup::convert(&as_text(&field["title"]), Syntax::Links);
+fn render_field(field: &Value, options: Options, addressees: &mut Addressees) -> String {
+    if field.is_string() {
+        return render_text(field, options, addressees);
+    }
+    let title = render_caption(&field["title"], options, addressees);
     let value = match &field["value"] {
         value @ (Value::Array(_) | Value::Object(_)) => markup::remove_controls(&value.to_string()),
-        value => markup::convert(&as_text(value), syntax),
+        value => render_text(value, options, addressees),
     };
     if title.is_empty() {
         return value;
     }
     prepend_label(&apply_style(&format!("{}:", title.trim_end_matches(':')), BOLD), value)
+}
+
+/// Converts ordinary text of an attachment, whose mentions work as in a user's message.
+fn render_text(text: &Value, options: Options, addressees: &mut Addressees) -> String {
+    addressees.convert_field(&as_text(text), options.syntax, Scope::AllWords)
+}
+
+/// Converts a part of an attachment that Slack does not format, such as its title.
+fn render_caption(text: &Value, options: Options, addressees: &mut Addressees) -> String {
+    addressees.convert_field(&as_text(text), Syntax::Links, options.caption_scope)
 }
 
 /// Puts `label` before `text`, on the same line unless `text` starts with a code block.
@@ -127,19 +195,36 @@ fn hue_degrees(hex: &str) -> Option<i32> {
 
 /// Shortens a text that does not fit into one message, and appends a notice of how much is missing.
 fn truncate(text: &str) -> String {
-    let end_of_lines = text.match_indices('\n').nth(MAX_TEXT_LINES - 1).map_or(text.len(), |(at, _)| at);
-    let (kept, omitted) = text.split_at(text.floor_char_boundary(end_of_lines.min(MAX_TEXT_BYTES)));
+    let (kept, omitted) = text.split_at(truncation_point(text));
     let mut output = kept.to_owned();
     if omitted.is_empty() {
         return output;
+    }
+    let is_in_code_block = kept.lines().filter(|line| line.starts_with(CODE_FENCE)).count() % 2 == 1;
+    let last_line = kept.rsplit('\n').next().unwrap_or_default();
+    let is_in_inline_code = !is_in_code_block
+        && last_line.matches('`').count() % 2 == 1
+        && omitted.lines().next().is_some_and(|rest_of_line| rest_of_line.contains('`'));
+    if is_in_inline_code {
+        output.push('`');
     }
     for code in [BOLD, ITALIC] {
         if kept.matches(code).count() % 2 == 1 {
             output.push_str(code);
         }
     }
-    if kept.lines().filter(|line| line.starts_with(CODE_FENCE)).count() % 2 == 1 {
+    if is_in_code_block {
         output = format!("{output}\n{CODE_FENCE}");
     }
     format!("{output}\n[… truncated: {} more characters]", omitted.chars().count())
+}
+
+/// Returns the length of the part of `text` that fits into one message. The part ends between words if possible,
+/// because the start of a word can be another user's name.
+fn truncation_point(text: &str) -> usize {
+    let end_of_lines = text.match_indices('\n').nth(MAX_TEXT_LINES - 1).map_or(text.len(), |(at, _)| at);
+    let end = text.floor_char_boundary(end_of_lines.min(MAX_TEXT_BYTES));
+    let splits_word = text[end..].starts_with(|c: char| !c.is_whitespace());
+    let word_start = text[..end].rfind(char::is_whitespace);
+    word_start.filter(|start| splits_word && end - start <= MAX_SPLIT_WORD_BYTES).unwrap_or(end)
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 fn shown(payload: &Value) -> String {
-    render(payload).expect("a text").replace(BOLD, "¦").replace(ITALIC, "¬")
+    render(payload).expect("a text").text.replace(BOLD, "¦").replace(ITALIC, "¬")
 }
 
 fn shown_text(text: &str) -> String {
@@ -26,6 +26,7 @@ fn markup_is_converted() {
         ("<https://a.test|graph > shows a > b", "graph (https://a.test) shows a > b"),
         ("<!subteam^sre><!subteam^db>", "@sre @db"),
         (":robot_face:*Done.* (*a*), *b*:c *:fire: d*", "🤖¦Done.¦ (¦a¦), ¦b¦:c ¦🔥 d¦"),
+        ("ask<@ann>now ``<!here>``", "ask @ann now ``<!here>``"),
         ("a\x0cb", "a\nb"),
         ("*https://a.test*", "¦https://a.test¦"),
         ("<!here>look <!channel|channel><!everyone>", "@here look @channel @channel"),
@@ -145,7 +146,7 @@ fn a_payload_without_text_is_no_message() {
     for payload in
         [json!({}), json!({"text": " \n\0"}), json!({"text": [], "attachments": [{"color": "good"}]})]
     {
-        assert_eq!(render(&payload), None, "{payload}");
+        assert!(render(&payload).is_none(), "{payload}");
     }
 }
 
@@ -157,12 +158,13 @@ fn a_long_text_is_truncated_visibly() {
     }
     assert!(shown_text(&format!("*{}*", "🔥".repeat(5000))).contains("🔥¦\n[… truncated: "));
     assert!(shown_text(&format!("```{}```", "a\n".repeat(500))).contains("a\n```\n[… truncated: "));
+    assert!(shown_text(&format!("`{}`", "abcdef ".repeat(3000))).contains(" abcdef`\n[… truncated: "));
 }
 
 /// A quadratic lookahead would exceed the test runner's timeout.
 #[test]
 fn unclosed_markup_takes_linear_time() {
-    for unit in ["<", "[a](", " *a", " :a", "<a|[", "*_", "<http://a < "] {
+    for unit in ["<", "[a](", " *a", " :a", "<a|[", "*_", "<http://a < ", "&lt;@", "``a`"] {
         let text = unit.repeat(300_000 / unit.len());
         assert!(shown(&json!({"blocks": [{"type": "markdown", "text": text}]})).contains("truncated"));
     }

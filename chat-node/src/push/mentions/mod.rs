@@ -8,6 +8,9 @@ mod scan;
 
 use std::collections::HashSet;
 
+use chat_protocol::Tags;
+use chat_session::MENTIONS_TAG;
+use chat_state::command::Message;
 use scan::{is_nick_character, is_word_character, split_while};
 
 const APOSTROPHES: [char; 2] = ['\'', '’'];
@@ -25,21 +28,30 @@ pub(crate) struct Mentions {
 }
 
 impl Mentions {
-    /// Finds the mentions in the stored text of a message or an action.
-    pub(crate) fn find(text: &str) -> Self {
-        let prose = prose::extract(&formatting::plain_text(text));
+    /// Returns the mentions of a stored message: those that its [`MENTIONS_TAG`] lists, or else those in its text.
+    pub(crate) fn of(message: &Message) -> Self {
+        let Some(list) = Tags::from_raw(&message.tags).get(MENTIONS_TAG) else {
+            return Self::find(&message.text);
+        };
         let mut mentions = Self::default();
-        for word in standalone_words(&prose) {
-            // A nick may contain brackets and hyphens, but at the start or end of a word they are usually
-            // punctuation.
-            let trimmed = word.text.trim_start_matches(['[', '{', '-']).trim_end_matches([']', '}', '-']);
-            mentions.here |= word.has_at_sign && trimmed == "here";
-            mentions.channel |= word.has_at_sign && trimmed == "channel";
-            mentions.words.insert(word.text.to_owned());
-            if !trimmed.is_empty() && trimmed != word.text {
-                mentions.words.insert(trimmed.to_owned());
+        for entry in list.split_terminator(',') {
+            match entry {
+                "@here" => mentions.here = true,
+                "@channel" => mentions.channel = true,
+                name => _ = mentions.words.insert(name.to_owned()),
             }
         }
+        mentions
+    }
+
+    /// Finds the mentions in the stored text of a message or an action.
+    pub(crate) fn find(text: &str) -> Self {
+        let mut mentions = Self::default();
+        visit_words(text, |word| {
+            mentions.here |= word.has_at_sign && word.text == "here";
+            mentions.channel |= word.has_at_sign && word.text == "channel";
+            mentions.words.insert(word.text.to_owned());
+        });
         mentions
     }
 
@@ -54,9 +66,24 @@ impl Mentions {
     }
 }
 
-struct Word<'a> {
-    text: &'a str,
-    has_at_sign: bool,
+/// A case-folded word that may be a name.
+#[derive(Clone, Copy)]
+pub(crate) struct Word<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) has_at_sign: bool,
+}
+
+/// Calls `visit` for each word of a stored text that counts as a mention of a user with that name, in order.
+pub(crate) fn visit_words(text: &str, mut visit: impl FnMut(Word<'_>)) {
+    let prose = prose::extract(&formatting::plain_text(text));
+    for word in standalone_words(&prose) {
+        visit(word);
+        // A nick may contain brackets and hyphens, but at the start or end of a word they are usually punctuation.
+        let trimmed = word.text.trim_start_matches(['[', '{', '-']).trim_end_matches([']', '}', '-']);
+        if !trimmed.is_empty() && trimmed != word.text {
+            visit(Word { text: trimmed, ..word });
+        }
+    }
 }
 
 /// Returns the words that are not part of a path, a file name, a channel name or `user@host`.

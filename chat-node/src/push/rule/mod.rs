@@ -108,7 +108,7 @@ impl RecentMessages {
         let original_time = original
             .and_then(|msgid| self.versions.get(&msgid).map(|known| known.time_ms).or_else(claimed_time));
 
-        let mentions = Mentions::find(&message.content.text);
+        let mentions = Mentions::of(&message.content);
         let current = Rc::new(Version::new(&message, &mentions));
         self.remember(message.msgid, Rc::clone(&current));
         MessageFacts {

@@ -48,6 +48,7 @@ struct User {
 struct CaseVersion {
     text: String,
     no_broadcast: bool,
+    mentions_tag: Option<String>,
     recipient_active: bool,
 }
 
@@ -97,6 +98,7 @@ impl Case {
         if version.no_broadcast {
             tags.push("+chatroom.dev/no-broadcast".to_owned());
         }
+        tags.extend(version.mentions_tag.as_ref().map(|list| format!("chatroom.dev/mentions={list}")));
         if !earlier_msgids.is_empty() {
             tags.push(format!("+chatroom.dev/replaces={}", earlier_msgids.join(",")));
         }

@@ -163,7 +163,10 @@ impl ChannelShard {
                 self.shed_history(*through, *until_ms).map(|kind| (None, kind))
             }
             Command::Channel(ChannelCommand::PostHookMessage(post)) => {
-                self.post_hook_message(post).map(|kind| (Some(UserId::HOOK), kind))
+                self.post_hook_message(post, "").map(|kind| (Some(UserId::HOOK), kind))
+            }
+            Command::Channel(ChannelCommand::PostTaggedHookMessage { message, tags }) => {
+                self.post_hook_message(message, tags).map(|kind| (Some(UserId::HOOK), kind))
             }
             Command::Channel(command) => {
                 let origin = self.validate_session(proposal)?;
@@ -245,6 +248,7 @@ impl ChannelShard {
             | ChannelCommand::PartAccount { .. }
             | ChannelCommand::DropMessageIds { .. }
             | ChannelCommand::PostHookMessage(_)
+            | ChannelCommand::PostTaggedHookMessage { .. }
             | ChannelCommand::CopyDirectMessage { .. }
             | ChannelCommand::GrantRank { .. }
             | ChannelCommand::SetProviderRank { .. }

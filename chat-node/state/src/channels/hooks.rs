@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use chat_protocol::wire_sizes::MAX_CLIENT_TAG_DATA_BYTES;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -85,8 +86,9 @@ impl ChannelShard {
 
     /// Posts a webhook's message. Channel modes and bans do not apply, because an administrator has
     /// configured the webhook for this channel.
-    pub(super) fn post_hook_message(&mut self, post: &HookMessage) -> Result<EventKind, Refusal> {
-        if post.text.is_empty() || post.rate.per_minute == 0 || post.rate.burst == 0 {
+    pub(super) fn post_hook_message(&mut self, post: &HookMessage, tags: &str) -> Result<EventKind, Refusal> {
+        let has_valid_rate = post.rate.per_minute > 0 && post.rate.burst > 0;
+        if post.text.is_empty() || !has_valid_rate || tags.len() > MAX_CLIENT_TAG_DATA_BYTES {
             return Err(Refusal::Malformed);
         }
         self.check_idempotency_key(post)?;
@@ -113,7 +115,7 @@ impl ChannelShard {
             prefix: HookMessage::sender_prefix(&post.hook).into(),
             to_nick: String::new(),
             text: post.text.clone(),
-            tags: String::new(),
+            tags: tags.to_owned(),
             id: None,
             attribution: Some(Attribution { is_bot: true, ..Attribution::default() }),
         });

@@ -45,10 +45,15 @@ fn forms_chunks_and_the_largest_body_are_accepted() {
     let node = files.start_node();
     let mut reader = join_as_reader(&node);
     let form = "Content-Type: application/x-www-form-urlencoded\r\n";
+    let cyrillic_form = "Content-Type: application/x-www-form-urlencoded; charset=windows-1251\r\n";
+    let multipart =
+        "--b\r\nContent-Disposition: form-data; name=payload\r\n\r\n{\"text\": \"parts\"}\r\n--b--\r\n";
     let longest_text = "x".repeat(MAX_BODY_BYTES - text_payload("").len());
     for (request, expected) in [
         (request(TOKEN, form, &text_payload("a+b")), ":a+b"),
         (request(TOKEN, form, "payload=%7B%22text%22%3A%22a+b%22%7D"), ":a b"),
+        (request(TOKEN, cyrillic_form, "payload=%7B%22text%22%3A%22%C4%E8%F1%EA%22%7D"), ":Диск"),
+        (request(TOKEN, "Content-Type: multipart/form-data; boundary=b\r\n", multipart), ":parts"),
         (request(&format!("{TOKEN}?source=ci"), "", &text_payload("query")), ":query"),
         (chunked_request(&text_payload("chunks")), ":chunks"),
         (request(TOKEN, "", &text_payload(&longest_text)), ":[… truncated: 1032565 more characters]"),

@@ -7,6 +7,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_session::derive_password_keys;
+use serde_json::json;
 
 use super::*;
 use crate::{
@@ -139,6 +140,38 @@ fn notification_levels_mutes_and_silence_apply() {
     say(&mut muted, "bob", "in a muted conversation");
     say(&mut silenced, "#lounge", "@bob from a silenced user");
     assert_eq!(collect_pushes(&mut ann, "bob", &phone), ["disk full", "plain text"]);
+}
+
+#[test]
+fn a_hook_is_pushed_to_exactly_the_offline_accounts_that_it_addresses() {
+    let service = PushService::start();
+    let [bobs_phone, cyds_phone] = ["bob", "cyd"].map(|name| service.device(name));
+    let hook_tokens = TokenFiles::new();
+    let (room, mut ann) = start_room(&service, &hook_tokens.yaml(""));
+    create_subscriber(&room.node, "bob", &[&bobs_phone]);
+    create_subscriber(&room.node, "cyd", &[&cyds_phone]);
+
+    let manual = include_str!("../../../../docs/webhooks.md");
+    let (_, template) =
+        manual.split_once(r#"{{ if eq .Status "firing" }}"#).expect("the Alertmanager receiver");
+    let (when_firing, _) = template.split_once("{{").expect("the end of the condition");
+    let log = "\nline".repeat(200);
+    for payload in [
+        json!({"attachments": [{"title": "firing", "text": when_firing}]}),
+        json!({"blocks": [{"type": "section", "text": {"type": "plain_text", "text": "literal @channel @bob"}}]}),
+        json!({"blocks": [{"type": "mrkdwn", "text": "verbatim @channel bob <@cyd>", "verbatim": true}]}),
+        json!({"attachments": [{"title": "caption cyd", "text": "ask bob"}]}),
+        json!({"text": format!("truncated{log} cyd")}),
+    ] {
+        hooks::post(&room.node, &payload.to_string()).assert_ok();
+    }
+    let mut first_words = |account, device| {
+        let texts = collect_pushes(&mut ann, account, device);
+        let first_word = |text: &String| text.replace('\x02', "").split(' ').next().map(str::to_owned);
+        texts.iter().filter_map(first_word).collect::<Vec<_>>()
+    };
+    assert_eq!(first_words("bob", &bobs_phone), ["caption", "firing"]);
+    assert_eq!(first_words("cyd", &cyds_phone), ["firing", "truncated", "verbatim"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use chat_features::FeatureLevel;
 use chat_protocol::Line;
-use chat_session::{ClientInfo, ConnectionId, Framing, HookPost, HookRate};
+use chat_session::{ClientInfo, ConnectionId, Framing, HookAddressees, HookPost, HookRate};
 use chat_state::{
     command::Fingerprint,
     settings::{DeclaredChannel, Settings},
@@ -263,6 +263,10 @@ impl Clients {
             hook: NICKS[0].into(),
             channel: channel.into(),
             text: format!("message {message} @here").into(),
+            // A list of addressees must not change who can read or delete the message.
+            addressees: message.is_multiple_of(2).then(|| {
+                HookAddressees { here: true, names: NICKS.join(" "), ..HookAddressees::default() }.into()
+            }),
             idempotency_key: None,
             rate: HookRate { per_minute: u16::MAX, burst: u16::MAX },
         };

@@ -70,8 +70,13 @@ impl Scenario {
                     idempotency_key: id.map(|id| IdempotencyKey(u128::from(id).to_le_bytes())),
                     rate: HookRate { per_minute: 60, burst: 2 },
                 };
-                let command = Command::Channel(ChannelCommand::PostHookMessage(Box::new(post)));
-                self.room.propose_as_node(client.node, channel.shard, command);
+                let message = Box::new(post);
+                let command = if text % 2 == 0 {
+                    ChannelCommand::PostHookMessage(message)
+                } else {
+                    ChannelCommand::PostTaggedHookMessage { message, tags: "chatroom.dev/mentions".into() }
+                };
+                self.room.propose_as_node(client.node, channel.shard, Command::Channel(command));
             }
             Step::ChannelMessage { kind, id, text, .. } => {
                 let (message, at_least) = message(&self.room, client, kind, id, text);

@@ -1,5 +1,7 @@
 //! Proposes the messages of incoming webhooks to the log, and reports the results to the I/O layer.
 
+pub(crate) mod addressees;
+
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 use chat_features::Feature;
@@ -9,6 +11,7 @@ use chat_state::{
     outcome::{Outcome, Refusal},
 };
 
+use self::addressees::HookAddressees;
 use crate::{log::ProposalQueue, room::RoomView, token, types::Counters};
 
 /// An authenticated webhook request.
@@ -23,6 +26,8 @@ pub struct HookPost {
     /// The message text, with LF between lines. It must not be empty, contain CR or NUL, or exceed the limits
     /// of a multiline message.
     pub text: Arc<String>,
+    /// Whom the sender addressed, or `None` if `text` mentions exactly those users.
+    pub addressees: Option<Arc<HookAddressees>>,
     pub idempotency_key: Option<String>,
     pub rate: HookRate,
 }
@@ -75,6 +80,7 @@ impl Hooks {
     ) {
         self.limited_until_ms.retain(|_, until_ms| *until_ms > room.now.monotonic_ms);
         let request = post.request;
+        let addressees = post.addressees.clone();
         match self.prepare_hook_message(room, post) {
             Ok(message) => {
                 let shard = message.channel.shard;
@@ -82,7 +88,7 @@ impl Hooks {
                     room,
                     shard,
                     None,
-                    Command::Channel(ChannelCommand::PostHookMessage(Box::new(message))),
+                    Command::Channel(command(room, message, addressees.as_deref())),
                 );
             }
             Err(result) => self.results.push((request, result)),
@@ -96,7 +102,7 @@ impl Hooks {
     /// Builds the log command for a request. Returns the request's result as the error if that result is
     /// already known.
     fn prepare_hook_message(&self, room: &RoomView, post: HookPost) -> Result<HookMessage, HookResult> {
-        let HookPost { request, hook, channel, text, idempotency_key, rate } = post;
+        let HookPost { request, hook, channel, text, idempotency_key, rate, addressees: _ } = post;
         let unavailable = |reason: &str| Err(HookResult::Unavailable(reason.to_owned()));
         if room.incarnation.is_none() {
             return unavailable("this node is starting");
@@ -161,6 +167,19 @@ impl Hooks {
         let result =
             reject_reason.map(|reason| (message.request, HookResult::Unavailable(reason.to_owned())));
         self.results.extend(result);
+    }
+}
+
+/// Returns the command that posts `message`. A room whose feature level cannot store the addressees gets only the text.
+fn command(room: &RoomView, message: HookMessage, addressees: Option<&HookAddressees>) -> ChannelCommand {
+    let can_store_addressees = room.replicas.min_channel_shard_level().supports(Feature::HookAddressees);
+    let addressees = addressees.filter(|_| can_store_addressees);
+    let tags = addressees.map(|addressees| addressees.to_tags(room, &message.text)).unwrap_or_default();
+    let message = Box::new(message);
+    if tags.is_empty() {
+        ChannelCommand::PostHookMessage(message)
+    } else {
+        ChannelCommand::PostTaggedHookMessage { message, tags }
     }
 }
 

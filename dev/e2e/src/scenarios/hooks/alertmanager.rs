@@ -16,13 +16,16 @@ const PACKAGE: &str = "prometheus-alertmanager";
 /// Directory below `/usr` from which Debian's build loads the default templates.
 const TEMPLATE_DIRECTORY: &str = "share/prometheus/alertmanager";
 const PORT: u16 = 9093;
+/// The page of the manual that shows how to configure Alertmanager.
+const MANUAL_PAGE: &str = "docs/webhooks.md";
 
 pub(super) struct Alertmanager {
     address: SocketAddr,
 }
 
 impl Alertmanager {
-    /// Starts an Alertmanager that sends each alert to `hook_url` as a separate Slack notification.
+    /// Starts an Alertmanager that sends each alert to `hook_url` as a separate Slack notification, with the
+    /// manual's template.
     pub(super) async fn start(cluster: &Cluster, hook_url: &str) -> Result<Self> {
         let container = json!({
             "name": "alertmanager",
@@ -64,6 +67,14 @@ impl Alertmanager {
     }
 }
 
+/// Returns the `text` of the receiver in the manual.
+fn documented_template() -> Result<String> {
+    let page = fs::read_to_string(MANUAL_PAGE).with_context(|| format!("cannot read {MANUAL_PAGE}"))?;
+    let block = page.split_once("text: |-\n").and_then(|(_, rest)| rest.split_once("\n```"));
+    let (template, _) = block.with_context(|| format!("{MANUAL_PAGE} has no receiver with a text"))?;
+    Ok(Vec::from_iter(template.lines().map(str::trim)).join("\n"))
+}
+
 /// Builds an image with Alertmanager and its configuration. The package is extracted, not installed.
 async fn build_image(cluster: &Cluster, hook_url: &str) -> Result<String> {
     let binary = cluster.devcluster(&["debian", PACKAGE, PACKAGE]).await?;
@@ -79,7 +90,7 @@ async fn build_image(cluster: &Cluster, hook_url: &str) -> Result<String> {
             "receiver": "chat", "group_by": ["alertname"],
             "group_wait": "0s", "group_interval": "10s", "repeat_interval": "24h",
         },
-        "receivers": [{"name": "chat", "slack_configs": [{"api_url": hook_url}]}],
+        "receivers": [{"name": "chat", "slack_configs": [{"api_url": hook_url, "text": documented_template()?}]}],
     });
     let file = NamedTempFile::new()?;
     fs::write(&file, configuration.to_string())?;

@@ -60,6 +60,11 @@ pub(in crate::scenarios) async fn alerts_arrive_while_pods_are_killed(world: &mu
     ensure!(failed > 0, "the faults did not affect any request");
     let lines = team.posted_lines("alertmanager", "#alerts").await?;
     let posted = lines.iter().filter(|line| line.contains("[FIRING:1]")).count();
+    let broadcasts = lines.iter().filter(|line| *line == "@channel").count();
+    ensure!(
+        broadcasts == posted,
+        "only {broadcasts} of {posted} messages address the members who are offline"
+    );
 
     try_join!(team.delete(), cluster.delete_namespaces(&[alertmanager::NAMESPACE]))?;
     Ok(format!("{ALERT_COUNT} alerts in {posted} messages, after {failed} failed requests"))

@@ -199,6 +199,8 @@ features! {
     TopicHistory = 7,
     /// A cleanup cannot delete a file that is [being shared](files.md#a-message-that-is-sent-late).
     FileClaims = 7,
+    /// A webhook notifies [only those whom its sender addressed](webhooks.md#mentions).
+    HookAddressees = 7,
 }
 
 #[cfg(test)]

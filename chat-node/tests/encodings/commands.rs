@@ -390,15 +390,7 @@ fn channel_commands() -> Vec<ChannelCommand> {
         ChannelCommand::PartAccount { account: ACCOUNT, name: "#lounge".into() },
         redaction(),
         ChannelCommand::DropMessageIds { sessions: vec![(UserId(1), SessionId(2))] },
-        ChannelCommand::PostHookMessage(Box::new(HookMessage {
-            worker: 1,
-            request: 2,
-            hook: "alerts".into(),
-            channel,
-            text: "disk full".into(),
-            idempotency_key: Some(IdempotencyKey([3; 16])),
-            rate: HookRate { per_minute: 4, burst: 5 },
-        })),
+        ChannelCommand::PostHookMessage(hook_message()),
         ChannelCommand::Keep { channel, founder: AccountId { name: "ann".into(), registered_at_ms: 1 } },
         ChannelCommand::JoinAndKeep {
             founder: AccountId { name: "ann".into(), registered_at_ms: 1 },
@@ -424,7 +416,23 @@ fn channel_commands() -> Vec<ChannelCommand> {
             redact: Box::new(ChannelCommand::UnregisterOrphaned { channel }),
         },
         ChannelCommand::SetTopic { channel, message: message() },
+        ChannelCommand::PostTaggedHookMessage {
+            message: hook_message(),
+            tags: "chatroom.dev/mentions=ann".into(),
+        },
     ]
+}
+
+fn hook_message() -> Box<HookMessage> {
+    Box::new(HookMessage {
+        worker: 1,
+        request: 2,
+        hook: "alerts".into(),
+        channel: CHANNEL,
+        text: "disk full".into(),
+        idempotency_key: Some(IdempotencyKey([3; 16])),
+        rate: HookRate { per_minute: 4, burst: 5 },
+    })
 }
 
 fn acting_account() -> ActingAccount {

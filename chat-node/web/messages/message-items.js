@@ -3,7 +3,7 @@
 
 import { plainText } from '../formatting.js';
 import { byteLength, isChannel, parseSource, statusTarget } from '../irc.js';
-import { findMentions } from '../notifications/mentions.js';
+import { mentionsOf } from '../notifications/mentions.js';
 import { isOwnMessage } from '../notifications/notification-rule.js';
 import { matchingMasks } from './authors.js';
 
@@ -137,7 +137,7 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
     to: to.prefix,
     addressing: {
       time,
-      mentions: findMentions(body, [state.nick, state.account]),
+      mentions: mentionsOf(tags, body, [state.nick, state.account]),
       canBroadcast: isChannel(to.target, state.support) && !(NO_BROADCAST_TAG in tags),
       isRecipientActive: false,
     },

@@ -284,6 +284,11 @@ pub enum ChannelCommand {
         channel: ChannelId,
         message: Arc<Message>,
     },
+    /// A `PostHookMessage` whose message has `tags`, in wire format. The tags say whom the message addresses.
+    PostTaggedHookMessage {
+        message: Box<HookMessage>,
+        tags: String,
+    },
 }
 
 impl ChannelCommand {
@@ -294,6 +299,14 @@ impl ChannelCommand {
             | Self::ForgetSignedInUser { user, .. }
             | Self::ForgetUserOfAccount { user, .. }
             | Self::RemoveUser { user, .. } => Some(*user),
+            _ => None,
+        }
+    }
+
+    /// Returns the webhook's message if this command posts one.
+    pub fn hook_message(&self) -> Option<&HookMessage> {
+        match self {
+            Self::PostHookMessage(message) | Self::PostTaggedHookMessage { message, .. } => Some(message),
             _ => None,
         }
     }
@@ -348,6 +361,7 @@ impl ChannelCommand {
             Self::DropMessageIds { .. } => Some(Feature::MessageIdCleanup),
             Self::RemoveUser { .. } => Some(Feature::QuitCauses),
             Self::PostHookMessage(_) => Some(Feature::Webhooks),
+            Self::PostTaggedHookMessage { .. } => Some(Feature::HookAddressees),
             Self::Keep { .. } | Self::JoinAndKeep { .. } | Self::Transfer { .. } => {
                 Some(Feature::KeptChannels)
             }

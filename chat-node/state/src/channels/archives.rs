@@ -182,6 +182,7 @@ impl ChannelShard {
         match command {
             ChannelCommand::InviteWithIdentity { invite, .. } => self.reject_change_of_archive(invite),
             ChannelCommand::Topic { channel, .. }
+            | ChannelCommand::SetTopic { channel, .. }
             | ChannelCommand::Kick { channel, .. }
             | ChannelCommand::KickAccount { channel, .. }
             | ChannelCommand::Mode { channel, .. }

@@ -193,6 +193,11 @@ features! {
     Auditoriums = 7,
     /// A resume reports [no gap](protocol.md#large-channels) for joins and departures that the client would not receive.
     SeparatePresenceGaps = 7,
+    /// [Display names](accounts.md#display-names), and the record of the provider's username from which an account's
+    /// name [was derived](sso.md#how-accounts-are-created).
+    Profiles = 7,
+    /// Managed accounts whose [names are not nicks](accounts.md#names-that-are-not-nicks), such as `zoe.mueller`.
+    DerivedManagedNames = 7,
 }
 
 #[cfg(test)]

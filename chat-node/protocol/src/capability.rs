@@ -82,6 +82,8 @@ capabilities! {
     SojuWebPush = "soju.im/webpush",
     /// The client requests the members of large channels and auditoriums on demand, instead of receiving their presence.
     Members = "chatroom.dev/members",
+    /// Tags lines with the sender's display name, and suggests a nick for a name that is not one.
+    Profiles = "chatroom.dev/profiles",
 }
 
 impl Capability {

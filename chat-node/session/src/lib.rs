@@ -44,6 +44,7 @@ mod close;
 mod commands;
 mod connection;
 mod delivery;
+mod display_names;
 mod files;
 mod fixed_limits;
 mod history;
@@ -51,6 +52,7 @@ mod hooks;
 mod lines;
 mod log;
 mod monitors;
+mod nicks;
 mod push;
 mod rate_limits;
 mod registration;
@@ -69,6 +71,7 @@ pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
 pub use commands::invite::INVITE_TAG;
 pub use connection::job_owner::JobOwner;
+pub use display_names::DISPLAY_NAME_TAG;
 pub use files::{FileCommandError, FileCommandResult};
 pub use history::jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult};
 pub use hooks::{HookPost, HookResult};
@@ -76,6 +79,7 @@ pub use log::{
     consistent_cut::{InconsistentSnapshot, find_consistent_cut},
     reorder_buffer::ReorderBuffer,
 };
+pub use nicks::derive_nick;
 pub use push::{
     feed::{PushBatch, PushCandidate, PushMessage},
     recipients::{PushAddressees, PushRecipient, RecipientPiece, RecipientScan, ScanStage},

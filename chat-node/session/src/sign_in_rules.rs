@@ -104,6 +104,8 @@ pub struct SignInRules {
     pub(crate) server_operators: Vec<Rule>,
     /// Rules that grant channel operator status, keyed by case-folded channel name.
     pub(crate) channel_operators: BTreeMap<String, Vec<Rule>>,
+    /// The accounts that `links` assigns to users of the provider.
+    pub(crate) linked_accounts: BTreeSet<Folded>,
     /// How long the claims from a sign-in stay valid before the user must present a new token, in
     /// milliseconds.
     pub(crate) recheck_after_ms: u64,
@@ -123,6 +125,7 @@ impl SignInRules {
                     )
                 })
                 .collect(),
+            linked_accounts: provider.links.iter().flatten().map(|(name, _)| Folded::new(name)).collect(),
             recheck_after_ms: provider.recheck_after.unwrap_or(DEFAULT_RECHECK_AFTER).as_millis(),
         }
     }

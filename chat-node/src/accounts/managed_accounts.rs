@@ -4,6 +4,7 @@
 //! Each line of a file is a password, a password hash or a certificate fingerprint.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     hash::{DefaultHasher, Hash, Hasher},
@@ -11,13 +12,15 @@ use std::{
     path::Path,
 };
 
+use chat_features::Feature;
 use chat_protocol::{Folded, casemap, name};
-use chat_session::{ManagedEntries, ManagedEntry, derive_password_keys, derive_salt};
+use chat_session::{ManagedEntries, ManagedEntry, derive_nick, derive_password_keys, derive_salt};
 use chat_state::{
     command::{Fingerprint, PasswordKeys},
     directory::Directory,
 };
 use contract::{
+    account_names::is_nick_character,
     config::ChatLimits,
     status::{EntryProblem, ManagedAccountsStatus},
 };
@@ -39,6 +42,8 @@ enum AccountFileError {
     Blank,
     /// The file cannot be read or is invalid. Its account is left unchanged.
     Unreadable(String),
+    /// The file's name is not a nick, and gives the name of the account that the contained file defines.
+    NameTaken(String),
 }
 
 /// The bytes of an account file, or the reason why it cannot be read.
@@ -69,8 +74,10 @@ pub(crate) struct AccountFiles {
 impl AccountFiles {
     /// Returns the password hash of `file` if this scan found the same file, and has hashed its password.
     fn password_of(&self, file: &AccountFile) -> Option<PasswordKeys> {
-        let index =
-            self.entries.index_of(&file.name).filter(|index| self.checksums[*index] == file.checksum)?;
+        let index = self
+            .entries
+            .index_of(&account_name(&file.name))
+            .filter(|index| self.checksums[*index] == file.checksum)?;
         self.entries.all()[index].credentials()?.password
     }
 }
@@ -157,6 +164,7 @@ impl AccountsScan {
             }
         };
         let mut usable_count = 0;
+        let (mut blocked_count, mut blocked) = (0, Vec::new());
         match self {
             Self::NoDirectory(_) => return None,
             Self::Unreadable(error) => add_problem(".", format!("the directory cannot be read: {error}")),
@@ -165,6 +173,7 @@ impl AccountsScan {
                     add_problem(name, error.message());
                 }
                 usable_count = files.usable_count;
+                (blocked_count, blocked) = files.entries.blocked(MAX_LISTED_PROBLEMS);
                 // A worker calls this function every second, so it scans the entries only if it must.
                 if files.longest_name_bytes > max_nick_length {
                     for ManagedEntry { name, .. } in files.entries.usable() {
@@ -179,10 +188,30 @@ impl AccountsScan {
                 }
             }
         }
-        status.usable = usable_count;
+        for entry in &blocked {
+            add_problem(
+                entry.derived_from.as_deref().unwrap_or_default(),
+                blocked_problem(&entry.name, room),
+            );
+        }
+        status.unusable += u32::try_from(blocked_count - blocked.len()).unwrap_or(0);
+        status.usable = usable_count.saturating_sub(u32::try_from(blocked_count).unwrap_or(u32::MAX));
         status.is_locked_out =
             status.usable == 0 && room.accounts().all(|account| room.is_locked(&account.name));
         Some(status)
+    }
+}
+
+/// Explains why an entry cannot have the nick `account`, which was derived from its name.
+fn blocked_problem(account: &str, room: &Directory) -> String {
+    let feature = Feature::DerivedManagedNames;
+    if room.level().supports(feature) {
+        format!("its nick {account} belongs to another account: rename the entry, or delete that account")
+    } else {
+        format!(
+            "its name is not a nick, which needs feature level {}: rename it to {account}",
+            feature.level()
+        )
     }
 }
 
@@ -191,6 +220,9 @@ impl AccountFileError {
         match self {
             Self::Blank => "it is blank, so its account is locked: write a password into it".to_owned(),
             Self::Unreadable(problem) => problem.clone(),
+            Self::NameTaken(other) => {
+                format!("it has the same nick as the entry {other}: rename one of them")
+            }
         }
     }
 }
@@ -248,28 +280,29 @@ fn build_accounts(
     previous: Option<&AccountFiles>,
     unhashed: &mut Vec<UnhashedPassword>,
 ) -> AccountFiles {
-    files.sort_by_cached_key(|file| Folded::new(&file.name));
+    files.sort_by_cached_key(|file| Folded::new(&account_name(&file.name)));
     reject_conflicting_names(&mut files);
     let mut entries = Vec::with_capacity(files.len());
     let mut checksums = Vec::with_capacity(files.len());
     let mut errors = BTreeMap::new();
     for file in files {
+        let account = account_name(&file.name);
         let entry = match file.credential_lines() {
             Ok(lines) => {
                 let known_password = previous.and_then(|previous| previous.password_of(&file));
-                let (entry, password) = build_entry(&file.name, lines, known_password);
+                let (entry, password) = build_entry(&account, lines, known_password);
                 unhashed.extend(
                     password.map(|password| UnhashedPassword { entry_index: entries.len(), password }),
                 );
-                entry
+                if account == file.name { entry } else { entry.with_derived_name(&file.name) }
             }
             Err(error) => {
-                let is_blank = error == AccountFileError::Blank;
+                let has_entry = matches!(error, AccountFileError::Unreadable(_));
                 errors.insert(file.name.clone(), error);
-                if is_blank {
+                if !has_entry {
                     continue;
                 }
-                ManagedEntry::unusable(&file.name)
+                ManagedEntry::unusable(&account)
             }
         };
         entries.push(entry);
@@ -318,14 +351,35 @@ fn build_entry(
     (entry, unhashed)
 }
 
-/// Marks files as unreadable if their names differ only in case. `files` must be sorted by case-folded name.
+/// Returns the name of the account that a file defines, such as `zoe-mueller` for `zoe.mueller`.
+///
+/// A name with other ASCII punctuation, such as an editor's `ann~`, is returned unchanged and is therefore invalid.
+fn account_name(file_name: &str) -> Cow<'_, str> {
+    let is_allowed = |char: char| is_nick_character(char) || !char.is_ascii() || matches!(char, '.' | ' ');
+    if name::is_valid_nick(file_name, usize::MAX) || !file_name.chars().all(is_allowed) {
+        return Cow::Borrowed(file_name);
+    }
+    derive_nick(file_name, usize::MAX).map_or(Cow::Borrowed(file_name), Cow::Owned)
+}
+
+/// Marks files as unusable if they define the same account. If only one of them is named exactly like the account, that
+/// file stays usable. `files` must be sorted by case-folded account name.
 fn reject_conflicting_names(files: &mut [AccountFile]) {
-    let same_account = files.chunk_by_mut(|a, b| casemap::eq_ignore_case(&a.name, &b.name));
+    let same_account =
+        files.chunk_by_mut(|a, b| casemap::eq_ignore_case(&account_name(&a.name), &account_name(&b.name)));
     for conflicting in same_account.filter(|files| files.len() > 1) {
+        let is_nick = |file: &&AccountFile| account_name(&file.name) == file.name;
+        if let [owner] = conflicting.iter().filter(is_nick).collect::<Vec<_>>()[..] {
+            let owner = owner.name.clone();
+            for file in conflicting.iter_mut().filter(|file| file.name != owner) {
+                file.contents = Err(AccountFileError::NameTaken(owner.clone()));
+            }
+            continue;
+        }
         let mut names: Vec<_> = conflicting.iter().map(|file| &*file.name).collect();
         names.sort_unstable();
         let problem = format!(
-            "{} are the same account, because names are case-insensitive: keep only one",
+            "{} are the same account, because their nicks differ at most in case: keep only one",
             names.join(" and ")
         );
         for file in conflicting {
@@ -334,10 +388,10 @@ fn reject_conflicting_names(files: &mut [AccountFile]) {
     }
 }
 
-fn read_account_file(account: &str, file: &Path) -> FileContents {
-    if !name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length)) {
-        let problem = "its name is not a nick: each account needs an entry of its own, with a name such as ann, and \
-                       the password as its content";
+fn read_account_file(file_name: &str, file: &Path) -> FileContents {
+    if !name::is_valid_nick(&account_name(file_name), usize::from(ChatLimits::MAX.nick_length)) {
+        let problem = "its name gives no nick: each account needs an entry of its own, with a name such as ann or \
+                       ann.lee, and the password as its content";
         return Err(AccountFileError::Unreadable(problem.to_owned()));
     }
     // Opening a FIFO would block forever.
@@ -429,6 +483,32 @@ mod tests {
         assert_eq!(found, [None, None, Some(false), Some(false), Some(true), Some(false)]);
         let status = reading.status(&Directory::new(chat_state::ids::Lineage(0))).expect("a status");
         assert_eq!((status.usable, status.unusable, status.is_locked_out), (1, 6, false));
+    }
+
+    #[test]
+    fn a_name_that_is_not_a_nick_gives_one_unless_another_entry_has_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in ["zoe.mueller", "王伟", "4711", "ann-lee", "ann.lee", "ann~"] {
+            fs::write(dir.path().join(name), "correct-horse").expect("written");
+        }
+        let mut files = Vec::new();
+        visit_account_files(dir.path(), |file| files.push(file)).expect("a directory");
+        let (reading, _) = AccountsScan::new(Ok(files), &AccountsScan::default());
+        let entries = reading.entries().expect("a directory");
+        let usable: Vec<_> =
+            entries.usable().map(|entry| (&*entry.name, entry.derived_from.as_deref())).collect();
+        assert_eq!(
+            usable,
+            [
+                ("_4711", Some("4711")),
+                ("ann-lee", None),
+                ("WangWei", Some("王伟")),
+                ("zoe-mueller", Some("zoe.mueller"))
+            ]
+        );
+        let status = reading.status(&Directory::new(chat_state::ids::Lineage(0))).expect("a status");
+        let problems: Vec<_> = status.problems.iter().map(|problem| &*problem.entry).collect();
+        assert_eq!(problems, ["ann.lee", "ann~"]);
     }
 
     #[test]

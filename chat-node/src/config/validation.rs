@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
 use chat_protocol::{mode::parse_flood_limit, name};
 use contract::{
+    account_names::configured_account,
     config::{
         CHANNEL_FLAGS, ChatLimits, IdentityProvider, LogConfig, MAX_MOTD_LINE_BYTES, MAX_MOTD_LINES,
         NodeConfig, RaftLog,
@@ -115,7 +116,8 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     let server = (accounts.operators.iter().map(|name| ("accounts.operators".to_owned(), name)))
         .chain(accounts.guests.iter().map(|name| ("accounts.guests".to_owned(), name)));
     for (key, account) in server.chain(operators) {
-        let is_nick = name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length));
+        let is_nick =
+            name::is_valid_nick(&configured_account(account), usize::from(ChatLimits::MAX.nick_length));
         ensure(is_nick, &key, || {
             format!("`{account}` is not a valid account name: it must be a valid nick")
         })?;

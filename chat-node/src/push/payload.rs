@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chat_protocol::{LineWriter, MsgId, UnixMillis};
-use chat_session::{INVITE_TAG, PushMessage};
+use chat_session::{DISPLAY_NAME_TAG, INVITE_TAG, PushMessage};
 use chat_state::command::MessageKind;
 
 use super::rule::REPLACES_TAG;
@@ -20,6 +20,7 @@ pub(super) fn encode(message: &PushMessage, original: Option<MsgId>) -> Arc<[u8]
         .tag("time", &UnixMillis(message.time_ms).to_string())
         .tag("msgid", &message.msgid.to_string())
         .tag_if_some("account", content.author().map(|account| &*account.name))
+        .tag_if_some(DISPLAY_NAME_TAG, message.author_display_name.as_deref())
         .tag_if_some(REPLACES_TAG, original.map(|msgid| msgid.to_string()).as_deref())
         .tag_if_some(INVITE_TAG, message.invited_channel().as_deref())
         .command(&content.prefix, verb)
@@ -49,6 +50,14 @@ mod tests {
             encode_to_string(&channel_message(7, privmsg("first\nsec\rond")), None),
             "@time=1970-01-01T00:00:00.007Z;msgid=1.0-7;account=bob :bob!u@h PRIVMSG #team :first second"
         );
+    }
+
+    #[test]
+    fn a_push_has_the_display_name_of_the_author() {
+        let message =
+            PushMessage { author_display_name: Some("Bob 王".into()), ..channel_message(7, privmsg("hi")) };
+        let line = encode_to_string(&message, None);
+        assert!(line.contains(r";chatroom.dev/display-name=Bob\s王 :bob!u@h "), "{line}");
     }
 
     #[test]

@@ -55,6 +55,7 @@ fn message(position: u64, target: Target, content: Message) -> PushMessage {
         time_ms: position,
         conversation: ConversationKey::for_message(SENDER, &target, &content),
         author: PersonId::new(SENDER, content.author().map(|author| author.number)),
+        author_display_name: None,
         channel_name: matches!(target, Target::Channel { .. }).then(|| CHANNEL.into()),
         target,
         number: position,

@@ -7,6 +7,7 @@ use chat_protocol::{Folded, UnixMillis, mode::parse_flood_limit};
 use chat_session::{DeclaredModes, FileHost, SessionConfig, SignInRules, StrictTransport};
 use chat_state::command::FloodLimit;
 use contract::{
+    account_names::configured_account,
     config::{IdentityProvider, NodeConfig},
     duration::Span,
 };
@@ -14,6 +15,8 @@ use contract::{
 use crate::{listeners::ListenerAddresses, worker::password_hasher::PBKDF2_ITERATIONS};
 
 pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClock) -> SessionConfig {
+    let accounts =
+        |names: &[String]| -> Vec<String> { names.iter().map(|name| configured_account(name)).collect() };
     SessionConfig {
         worker,
         server_name: config.server_name.clone(),
@@ -30,7 +33,7 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
         sign_in_rules: SignInRules::from_config(config),
         account_registration: config.accounts.registration,
         account_required: config.accounts.required,
-        guest_account: config.accounts.guests.clone(),
+        guest_account: config.accounts.guests.as_deref().map(configured_account),
         stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
         offline_messages: config.accounts.offline_messages,
         keep_channels: config.chat.keep_channels,
@@ -41,9 +44,9 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
             })
         }),
         push: config.push.clone(),
-        server_operators: config.accounts.operators.clone(),
+        server_operators: accounts(&config.accounts.operators),
         channel_operators: (config.chat.channels.iter())
-            .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), channel.operators.clone()))
+            .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), accounts(&channel.operators)))
             .collect(),
         channel_modes: (config.chat.channels.iter())
             .map(|channel| {

@@ -14,6 +14,7 @@
 //! - Code that both share: `common.rs`, `producers.rs`, `clock.rs`, `deletions.rs`, `names.rs`,
 //!   `provenance.rs`.
 //! - Texts that decide the effect of older entries: `compatibility.rs`.
+//! - The spellings that searches for messages and for display names treat as equal: `folding.rs`.
 //! - Session resume: `replay/mod.rs`, `replay_buffer.rs`, `nick_history.rs`.
 //! - Memory-efficient maps: `small_map.rs`, `shared_map.rs`.
 //! - A counter with which tests detect quadratic behaviour: `visits.rs`.
@@ -25,6 +26,7 @@ pub mod compatibility;
 pub mod deletions;
 pub mod directory;
 pub mod event;
+pub mod folding;
 mod names;
 pub mod nick_history;
 pub mod outcome;

@@ -238,6 +238,7 @@ fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
                 | DirectoryCommand::SignOutEverywhere
                 | DirectoryCommand::SignOutAllUsers
                 | DirectoryCommand::SetPreference { .. }
+                | DirectoryCommand::SetDisplayName { .. }
         ),
     }
 }

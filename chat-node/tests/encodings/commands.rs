@@ -11,8 +11,8 @@ use chat_state::{
         FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate,
         HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank,
         MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel,
-        OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause,
-        SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey,
+        OpenSession, PasswordKeys, Period, Preference, ProviderCommand, ProviderProfile, PushCommand,
+        PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, UsernameHash, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -217,6 +217,7 @@ fn directory_commands() -> Vec<DirectoryCommand> {
             reason: "gone".into(),
         },
         DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Critical)),
+        DirectoryCommand::SetDisplayName { name: Some("Ann".into()) },
     ]
 }
 
@@ -262,7 +263,9 @@ fn add_identity_provider_samples(list: &mut SampleList) {
     list.add_variants("name-source", vec![NameSource::Username, NameSource::EmailAddress, NameSource::Link]);
     let aliases = vec![IdentityHash([6; 32])];
     let person = AttestedUser { identity, aliases, name_source: NameSource::EmailAddress, attestation };
-    list.add_value("attested-proof", &SignInProof::Attested(Box::new(person)));
+    list.add_value("attested-proof", &SignInProof::Attested(Box::new(person.clone())));
+    let profile = ProviderProfile { username: Some(UsernameHash([5; 16])), display_name: Some("Ann".into()) };
+    list.add_value("profile-proof", &SignInProof::AttestedWithProfile(Box::new(person), Box::new(profile)));
 }
 
 fn signed_in() -> SignedIn {

@@ -328,6 +328,18 @@ fn a_link_transfers_an_account_and_signs_out_the_former_owner() {
 }
 
 #[test]
+fn a_derived_nick_avoids_linked_names_and_a_known_email_address_gets_no_second_account() {
+    let room = Room::start("links: {rene: owner}", "");
+    let token = |subject: &str, username: &str, email: &str| {
+        room.token(json!({"sub": subject, "preferred_username": username, "email": email}))
+    };
+    room.sign_in("Rene-2", &token("1", "René", "one@example.org"), "");
+    room.sign_in("ann", &token("2", "ann@example.org", "ann@example.org"), "");
+    room.assert_rejects(&token("3", "ann", "ann@example.org"), "belongs to somebody else");
+    room.sign_in("ann-2", &token("4", "ann@other.example", "ann@other.example"), "");
+}
+
+#[test]
 fn missing_claims_come_from_user_info_with_the_same_subject() {
     let room = Room::start(ALLOW_STAFF_YAML, "");
     let complete = room.token_with_groups("ben", &["staff"]);

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{AttestedUser, TokenHash},
+    command::{AttestedUser, ProviderProfile, TokenHash},
     ids::Position,
 };
 
@@ -54,6 +54,23 @@ pub enum SignInProof {
     Device(TokenHash),
     /// Like [`Self::Identity`], but also contains the OpenID Connect provider's claims about the user.
     Attested(Box<AttestedUser>),
+    /// Like [`Self::Attested`], but also contains the user's names.
+    AttestedWithProfile(Box<AttestedUser>, Box<ProviderProfile>),
+}
+
+impl SignInProof {
+    /// Returns the user of the identity provider if the proof contains the provider's claims.
+    pub fn attested_user(&self) -> Option<&AttestedUser> {
+        match self {
+            Self::Attested(user) | Self::AttestedWithProfile(user, _) => Some(user),
+            Self::PasswordSetAt(_) | Self::Identity(_) | Self::Device(_) => None,
+        }
+    }
+
+    /// Returns whether the client presented a token of the identity provider.
+    pub fn is_from_provider(&self) -> bool {
+        matches!(self, Self::Identity(_)) || self.attested_user().is_some()
+    }
 }
 
 /// SHA-256 hash of an OpenID Connect issuer and subject, which together identify a user.

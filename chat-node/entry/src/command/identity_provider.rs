@@ -33,6 +33,20 @@ pub struct AttestedUser {
     pub attestation: Attestation,
 }
 
+/// The names that the identity provider has for a user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProviderProfile {
+    /// The username from which the account's name was derived, or `None` if the name has another origin.
+    pub username: Option<UsernameHash>,
+    /// `None` if the token has no name, in which case the account retains the name from an earlier token.
+    pub display_name: Option<String>,
+}
+
+/// Truncated SHA-256 hash of a username at the identity provider. It tells apart the usernames that give the same
+/// nick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UsernameHash(pub [u8; 16]);
+
 /// Where the account name in an identity provider sign-in comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NameSource {

@@ -28,7 +28,9 @@ pub use self::{
     disconnect::{DisconnectAction, QuitCause},
     file::{FileCommand, FileId, FileOwner, FileReservation},
     hook::{HookMessage, HookRate, IdempotencyKey},
-    identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
+    identity_provider::{
+        Attestation, AttestedUser, Fact, NameSource, ProviderCommand, ProviderProfile, UsernameHash,
+    },
     memory_shortage::MemoryShortage,
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, is_typing_tag, reaction_bytes},
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
@@ -371,6 +373,11 @@ pub enum DirectoryCommand {
     },
     /// Reports that the proposing node is short of memory, or with `None` that the shortage has ended.
     SetMemoryShortage(Option<MemoryShortage>),
+    /// Sets the display name of the requesting user's account. With `None`, the name from the identity provider
+    /// applies again, if there is one.
+    SetDisplayName {
+        name: Option<String>,
+    },
 }
 
 impl DirectoryCommand {
@@ -392,6 +399,16 @@ impl DirectoryCommand {
             | Self::ReleaseNick { .. } => None,
             Self::SetFaultTolerance { .. } => Some(Feature::ChangeableTolerance),
             Self::DetachForRelocation { .. } => Some(Feature::SessionRelocation),
+            Self::SetDisplayName { .. }
+            | Self::SignIn(SignedIn { proof: SignInProof::AttestedWithProfile(..), .. })
+            | Self::RememberDevice {
+                signed_in: SignedIn { proof: SignInProof::AttestedWithProfile(..), .. },
+                ..
+            }
+            | Self::OpenWithIdentity {
+                signed_in: Some(SignedIn { proof: SignInProof::AttestedWithProfile(..), .. }),
+                ..
+            } => Some(Feature::Profiles),
             Self::Provider(_)
             | Self::SignIn(SignedIn { proof: SignInProof::Attested(_), .. })
             | Self::OpenWithIdentity {

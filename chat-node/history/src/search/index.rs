@@ -12,6 +12,7 @@ use std::{collections::HashMap, fmt, io, ops::Range, sync::Arc};
 use chat_catalog::segment::Slice;
 use chat_features::FeatureLevel;
 use chat_log::chunks::ChunkError;
+use chat_state::folding::{TermVersion, normalize};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tantivy_common::{
@@ -23,10 +24,7 @@ use tantivy_sstable::{
     value::{ValueReader, ValueWriter},
 };
 
-use super::{
-    folding::{TermVersion, normalize},
-    text_matching::{Lookup, TermRange, for_each_term, reference_term, sender_names, sender_term},
-};
+use super::text_matching::{Lookup, TermRange, for_each_term, reference_term, sender_names, sender_term};
 use crate::{block::Row, reader::ChunkReader};
 
 /// Number of consecutive messages that are indexed together as one group.

@@ -2,10 +2,9 @@
 //!
 //! Chunks and blocks are read in time order, so the first results need only a few reads. A chunk's word index
 //! (`index.rs`) selects the blocks that may contain a match. `text_matching.rs` decides whether a message matches,
-//! and the shard's state decides whether the message still exists. `folding.rs` normalizes texts and queries.
+//! and the shard's state decides whether the message still exists. `chat_state::folding` normalizes texts and queries.
 //! `word_scan.rs` uses the same index to scan a whole shard.
 
-mod folding;
 pub(crate) mod index;
 mod text_matching;
 mod word_scan;
@@ -22,13 +21,11 @@ use chat_state::{
     channels::history::{
         ConversationKey, Direction, Lane, Matches, Record, Search, SearchScope, SegmentScan,
     },
+    folding::TermVersion,
     ids::{Position, ShardId},
 };
 
-use self::{
-    folding::TermVersion,
-    text_matching::{Pattern, index_lookups},
-};
+use self::text_matching::{Pattern, index_lookups};
 use crate::{
     block::Row,
     reader::ChunkReader,

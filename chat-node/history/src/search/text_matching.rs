@@ -10,10 +10,12 @@ use chat_protocol::{
     name::nick_of,
     search::{Phrase, SearchRequest},
 };
-use chat_state::{channels::history::Record, command::Message};
+use chat_state::{
+    channels::history::Record,
+    command::Message,
+    folding::{TermVersion, normalize},
+};
 use unicode_normalization::char::is_combining_mark;
-
-use super::folding::{TermVersion, normalize};
 
 /// The prefix of the term for a referenced msgid. It never occurs in normalized text.
 const REFERENCE_PREFIX: char = '\x02';

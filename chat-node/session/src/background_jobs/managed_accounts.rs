@@ -64,6 +64,7 @@ impl ManagedAccounts {
         if self.sync_settings.replace(settings).is_some_and(|previous| previous != settings) {
             entries.restart_sync();
         }
+        entries.retry_blocked(directory);
         let changes = if entries.all_synced().is_reached(directory) {
             self.accounts_to_unlock(directory, leads, job_requests.now.monotonic_ms)
         } else {
@@ -91,6 +92,7 @@ impl ManagedAccounts {
             .pending_account_deletions()
             .filter(|(_, aside)| is_leader && aside.account.is_managed());
         let entries = locked.filter_map(|(name, _)| self.entries.as_ref()?.get(name));
+        let entries = entries.filter(|entry| !entry.is_blocked(directory));
         let usable: Vec<_> =
             entries.filter_map(|entry| Some((entry.name.to_string(), Some(entry.credentials()?)))).collect();
         let since_ms = self.stale_locks_since_ms.unwrap_or(now_ms);
@@ -122,7 +124,11 @@ fn advance_sync(entries: &ManagedEntries, room: &RoomView) -> Vec<AccountChange>
         if changes.len() >= MAX_CHANGES_PER_RUN {
             break;
         }
-        if !can_change(&entry.name, directory) {
+        let is_blocked = entry.is_blocked(directory);
+        if is_blocked {
+            entries.mark_blocked(entry);
+        }
+        if is_blocked || !can_change(&entry.name, directory) {
             entry.synced.set(directory);
             continue;
         }

@@ -57,6 +57,10 @@ fn estimate_recipients(
     kind: &PendingKind,
 ) -> usize {
     let presence_recipients = |channel| estimate_presence_recipients(connections, channel, user);
+    let recipients_in_all_channels = |user| {
+        let channels = replicas.channels_of(user).filter_map(|id| replicas.channel_by_id(id));
+        channels.map(|channel| estimate_presence_recipients(connections, channel, user)).sum::<usize>()
+    };
     match kind {
         PendingKind::Message { target: name, .. }
         | PendingKind::Redact { target: name, .. }
@@ -70,10 +74,13 @@ fn estimate_recipients(
         PendingKind::Join { name, .. } | PendingKind::Part { name } => {
             replicas.find_channel(name).map_or(0, presence_recipients)
         }
-        PendingKind::Nick { .. } | PendingKind::Away | PendingKind::RealName => replicas
-            .channels_of(user)
-            .filter_map(|id| replicas.channel_by_id(id))
-            .map(presence_recipients)
+        PendingKind::Nick { .. } | PendingKind::Away => recipients_in_all_channels(user),
+        // A display name changes for all users of the account.
+        PendingKind::RealName => replicas
+            .other_users_of_account(user)
+            .into_iter()
+            .chain([user])
+            .map(recipients_in_all_channels)
             .sum(),
         _ => 0,
     }

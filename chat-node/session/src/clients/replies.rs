@@ -121,6 +121,7 @@ fn capability_defining_replies(command: &str) -> Option<Capability> {
         "BATCH" => Some(Capability::Multiline),
         "CHATHISTORY" => Some(Capability::ChatHistory),
         "MARKREAD" => Some(Capability::ReadMarker),
+        "NICK" => Some(Capability::Profiles),
         "REDACT" => Some(Capability::Redaction),
         "REGISTER" => Some(Capability::AccountRegistration),
         "SEARCH" => Some(Capability::Search),

@@ -104,7 +104,8 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
     let Some(user) = cx.room.replicas.directory().user(cx.identity.user) else {
         return targets.len();
     };
-    let (prefix, real_name) = (Arc::clone(&user.prefix), user.real_name.to_string());
+    let (prefix, real_name) =
+        (Arc::clone(&user.prefix), cx.room.replicas.directory().real_name_of(cx.identity.user).to_owned());
     let limit = usize::from(cx.room.replicas.directory().settings().limits.channels_per_user);
     let is_full = cx.room.replicas.channels_of(cx.identity.user).count() >= limit;
     if is_full {

@@ -99,7 +99,7 @@ fn absent_members<'a>(
         .accounts_of_channel(channel.id)
         .take_while(|_| budget.try_spend(WorkBudget::LINE_COST))
         .filter_map(|number| directory.account_by_number(number))
-        .filter(|account| !room.is_account_in_channel(&account.name, channel.id))
+        .filter(|account| room.is_offline_member(&account.name, channel.id))
         .take(MAX_LISTED_ABSENT_MEMBERS)
         .map(|account| &*account.name)
         .collect()

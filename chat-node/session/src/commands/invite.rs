@@ -44,6 +44,15 @@ fn invite_to(cx: &mut CommandContext<'_>, nick: &str, channel_name: &str) -> Opt
         return None;
     }
     let replicas = &cx.room.replicas;
+    if replicas.directory().is_locked(nick) {
+        cx.fail(
+            "INVITE",
+            "ACCOUNT_LOCKED",
+            &[nick],
+            &format!("The account {nick} is locked, so it cannot be invited"),
+        );
+        return None;
+    }
     let Some(addressee) = replicas.addressee(nick) else {
         open_mailbox(cx, nick);
         return Some(LineOutcome::Wait);

@@ -16,6 +16,7 @@ use crate::{
         channel_info::lists_absent_members,
         long_reply::{WorkBudget, new_long_reply, send_long_reply},
         params::{check_membership, require_channel},
+        profiles::write_profile,
     },
     connection::Connection,
     lines::rank_symbols,
@@ -58,18 +59,26 @@ pub(crate) fn handle_members(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     if shows_all_members {
         present.extend(search.members_without_rank(MAX_LISTED_MEMBERS - present.len()));
     }
-    let absent = if shows_all_members && !prefix.is_empty() {
+    let mut absent = if shows_all_members && !prefix.is_empty() {
         search.absent_accounts(room, MAX_LISTED_MEMBERS - present.len())
     } else {
         Vec::new()
     };
+    let has_profiles = cx.connection().has(Capability::Profiles);
+    if has_profiles {
+        search.add_display_name_matches(room, shows_all_members, &mut present, &mut absent);
+    }
     if prefix.is_empty() && present.iter().all(|found| found.id != requester) {
         present.extend(search.find(requester));
     }
 
+    let own_account = directory.account_of(requester).map(|account| &*account.name);
     let mut reply = new_long_reply(cx);
     let mut add_line = |nick: &str, ranks: &str, account: &str, status: &str| {
         reply.add(|out| {
+            if has_profiles && directory.display_name_of_account(account).is_some() {
+                write_profile(room, account, own_account, out);
+            }
             let line = LineWriter::begin(out).command(&room.config.server_name, "MEMBER");
             line.params([&*channel.name, nick, ranks, account, status]).finish();
         });
@@ -92,7 +101,7 @@ struct FoundMember<'a> {
     member: &'a Member,
 }
 
-/// A search for the members whose nicks start with a prefix. It stops when its budget is used up.
+/// A search for the members whose names start with a prefix. It stops when its budget is used up.
 struct MemberSearch<'a> {
     directory: &'a Directory,
     channel: &'a Channel,
@@ -148,6 +157,42 @@ impl<'a> MemberSearch<'a> {
         found.filter(|found| !found.member.has_rank()).take(limit).collect()
     }
 
+    /// Adds the members whose display names match, until the response is full. Unless `shows_all_members` is set, adds
+    /// only members with a rank.
+    fn add_display_name_matches(
+        &self,
+        room: &RoomView,
+        shows_all_members: bool,
+        present: &mut Vec<FoundMember<'a>>,
+        absent: &mut Vec<&'a Account>,
+    ) {
+        let id = self.channel.id;
+        let shard = room.replicas.shard(id.shard);
+        let lists_absent = shows_all_members && lists_absent_members(shard, self.channel);
+        for number in self.directory.accounts_with_display_name_prefix(self.prefix) {
+            if present.len() + absent.len() >= MAX_LISTED_MEMBERS
+                || !self.budget.try_spend(WorkBudget::SCAN_COST)
+            {
+                return;
+            }
+            for found in self.directory.users_by_account_number(number).filter_map(|user| self.find(user)) {
+                let is_shown = shows_all_members || found.member.has_rank();
+                let has_space = present.len() + absent.len() < MAX_LISTED_MEMBERS;
+                if is_shown && has_space && present.iter().all(|listed| listed.id != found.id) {
+                    present.push(found);
+                }
+            }
+            if lists_absent
+                && shard.is_account_of_channel(id, number)
+                && let Some(account) = self.directory.account_by_number(number)
+                && room.is_offline_member(&account.name, id)
+                && absent.iter().all(|listed| listed.name != account.name)
+            {
+                absent.push(account);
+            }
+        }
+    }
+
     /// Returns the first `limit` matches among the accounts that have the channel in their channel list, but are not
     /// in the channel at the moment.
     fn absent_accounts(&self, room: &RoomView, limit: usize) -> Vec<&'a Account> {
@@ -160,7 +205,7 @@ impl<'a> MemberSearch<'a> {
             directory
                 .account_number(&account.name)
                 .is_some_and(|number| shard.is_account_of_channel(id, number))
-                && !room.is_account_in_channel(&account.name, id)
+                && room.is_offline_member(&account.name, id)
         };
         let accounts = directory.accounts_with_prefix(self.prefix);
         accounts

@@ -19,6 +19,7 @@ pub(crate) mod names;
 pub(crate) mod nick_service;
 mod params;
 pub(crate) mod preferences;
+pub(crate) mod profiles;
 pub(crate) mod read_marker;
 pub(crate) mod redact;
 pub(crate) mod server;

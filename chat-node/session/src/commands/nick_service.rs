@@ -82,13 +82,14 @@ pub(crate) fn handle_nickserv(cx: &mut CommandContext<'_>, sign_ins: &mut SignIn
             }
         },
         ("IDENTIFY" | "LOGIN", [account, _, ..])
-            if cx.room.replicas.directory().account(account).is_some() =>
+            if cx.room.replicas.directory().account(&cx.room.account_for_sign_in(account)).is_some() =>
         {
             identify(cx, sign_ins, account, skip_first_word(skip_first_word(text)), None);
         }
         ("IDENTIFY" | "LOGIN", [_, ..]) => identify_by_nick(cx, sign_ins, skip_first_word(text)),
         ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick, _, ..]) => {
-            identify(cx, sign_ins, nick, skip_first_word(skip_first_word(text)), Some((*nick).to_owned()));
+            let nick = cx.room.account_for_sign_in(nick);
+            identify(cx, sign_ins, &nick, skip_first_word(skip_first_word(text)), Some(nick.to_string()));
         }
         ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick]) => regain(cx, nick),
         ("PASSWD", [password]) => change_password(cx, sign_ins, password),
@@ -134,7 +135,8 @@ pub(crate) fn handle_nickserv(cx: &mut CommandContext<'_>, sign_ins: &mut SignIn
 
 /// Returns a pending account to which a NickServ command may sign in.
 fn pending_account_of_command(cx: &CommandContext<'_>, command: &str, words: &[&str]) -> Option<String> {
-    let named_account = words.first().copied();
+    let named_account = words.first().map(|typed| cx.room.account_for_sign_in(typed));
+    let named_account = named_account.as_deref();
     match command {
         "IDENTIFY" | "LOGIN" => {
             let nick = cx.room.replicas.nick_or(cx.identity.user, "");
@@ -171,7 +173,8 @@ fn identify(
     password: &str,
     then_nick: Option<String>,
 ) {
-    sign_ins.check_password(cx, account, password, CheckPurpose::SignIn(AuthMethod::NickServ { then_nick }));
+    let account = cx.room.account_for_sign_in(account);
+    sign_ins.check_password(cx, &account, password, CheckPurpose::SignIn(AuthMethod::NickServ { then_nick }));
 }
 
 fn regain(cx: &mut CommandContext<'_>, nick: &str) {

@@ -25,7 +25,8 @@ const MAX_ANNOUNCEMENT_BYTES: usize = 350;
 ///
 /// The password may be omitted if the user is already signed in to that account.
 pub(crate) fn handle_oper(cx: &mut CommandContext<'_>, sign_ins: &mut SignIns, line: &Line<'_>) {
-    authenticate_operator(cx, sign_ins, line.params.non_empty(0), line.params.non_empty(1));
+    let account = line.params.non_empty(0).map(|typed| cx.room.account_for_sign_in(typed));
+    authenticate_operator(cx, sign_ins, account.as_deref(), line.params.non_empty(1));
 }
 
 fn authenticate_operator(

@@ -1,6 +1,6 @@
 //! The session commands NICK, QUIT, PING and PONG.
 
-use chat_protocol::{Line, LineWriter, name, numeric};
+use chat_protocol::{Capability, Line, LineWriter, name, numeric};
 use chat_state::{
     command::{Command, DirectoryCommand, DisconnectAction, QuitCause},
     ids::ShardId,
@@ -9,6 +9,7 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     close::{disconnect_command, quit_reason},
+    commands::profiles::suggest_nick,
     connection::{pending_commands::PendingKind, resume_status::TokenConfirmation},
     service::Service,
     types::Identity,
@@ -60,9 +61,12 @@ pub(crate) fn requested_nick<'l, Who>(cx: &mut CommandContext<'_, Who>, line: &L
         cx.send_numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
         return None;
     };
-    let limit = usize::from(cx.room.replicas.directory().settings().limits.nick_length);
-    if !name::is_valid_nick(nick, limit) || Service::from_target(nick).is_some() {
-        cx.send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[nick]);
+    if !name::is_valid_nick(nick, cx.room.max_nick_bytes()) || Service::from_target(nick).is_some() {
+        if cx.connection().has(Capability::Profiles) {
+            suggest_nick(cx, nick);
+        } else {
+            cx.send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[nick]);
+        }
         return None;
     }
     Some(nick)

@@ -10,8 +10,12 @@ use chat_state::{
 };
 
 use crate::{
-    clients::context::CommandContext, commands::server::is_this_server,
-    connection::pending_commands::PendingKind, fixed_limits::MAX_REAL_NAME_BYTES, lines::rank_symbols,
+    clients::context::CommandContext,
+    commands::server::is_this_server,
+    connection::pending_commands::PendingKind,
+    display_names::{MAX_DISPLAY_NAME_CHARS, clean_display_name},
+    fixed_limits::MAX_REAL_NAME_BYTES,
+    lines::rank_symbols,
     room::replicas::Replicas,
 };
 
@@ -56,7 +60,11 @@ pub(crate) fn handle_whois(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 fn send_whois_reply(cx: &mut CommandContext<'_>, requester: UserId, target: UserId, user: &User) {
     let nick = &*user.nick;
     let params = [nick, &user.username, &user.host, "*"];
-    cx.send_numeric_with_text(numeric::RPL_WHOISUSER, &params, &user.real_name);
+    cx.send_numeric_with_text(
+        numeric::RPL_WHOISUSER,
+        &params,
+        cx.room.replicas.directory().real_name_of(target),
+    );
     let channels = whois_channels(cx, requester, target, user);
     let overhead = cx.room.config.server_name.len() + cx.client_name().len() + nick.len() + 9;
     for text in pack_words(channels, wire_sizes::MAX_BODY_TEXT_BYTES.saturating_sub(overhead)) {
@@ -64,7 +72,7 @@ fn send_whois_reply(cx: &mut CommandContext<'_>, requester: UserId, target: User
     }
     let (server, network) = (&cx.room.config.server_name, &cx.room.config.network);
     cx.send_numeric_with_text(numeric::RPL_WHOISSERVER, &[nick, server], network);
-    if let Some(away) = user.away_message() {
+    if let Some(away) = cx.room.replicas.away_message(target) {
         cx.send_numeric_with_text(numeric::RPL_AWAY, &[nick], away);
     }
     if cx.room.is_server_operator(target) {
@@ -187,8 +195,13 @@ pub(crate) fn set_away_quietly(cx: &mut CommandContext<'_>, message: Option<&str
     }
 }
 
+/// Handles SETNAME, which sets the display name of the user's account, or the real name of a guest.
 pub(crate) fn handle_setname(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let real_name = line.params.get_or_empty(0);
+    let directory = cx.room.replicas.directory();
+    if directory.level().supports(Feature::Profiles) && directory.account_of(cx.identity.user).is_some() {
+        return set_display_name(cx, real_name);
+    }
     if real_name.len() > MAX_REAL_NAME_BYTES || real_name.chars().any(char::is_control) {
         let text =
             format!("A real name must have at most {MAX_REAL_NAME_BYTES} bytes and no control characters");
@@ -200,6 +213,24 @@ pub(crate) fn handle_setname(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     }
     let command = Command::Directory(DirectoryCommand::RealName { real_name: real_name.to_owned() });
     cx.propose(ShardId::DIRECTORY, command, PendingKind::RealName);
+}
+
+/// Sets the display name of the user's account, or removes it if `text` is `*`.
+fn set_display_name(cx: &mut CommandContext<'_>, text: &str) {
+    let name = clean_display_name(text).filter(|name| name != "*");
+    // A client may rely on NAMELEN, which allows more ASCII characters.
+    let is_too_long =
+        |name: &String| name.chars().count() > MAX_DISPLAY_NAME_CHARS && name.len() > MAX_REAL_NAME_BYTES;
+    if name.as_ref().is_some_and(is_too_long) || text.chars().any(char::is_control) {
+        let text = format!(
+            "A display name must have at most {MAX_DISPLAY_NAME_CHARS} characters and no control characters"
+        );
+        return cx.fail("SETNAME", "INVALID_REALNAME", &[], &text);
+    }
+    if cx.check_setting_writable("SETNAME", name.is_some()) {
+        let command = Command::Directory(DirectoryCommand::SetDisplayName { name });
+        cx.propose(ShardId::DIRECTORY, command, PendingKind::RealName);
+    }
 }
 
 /// Returns up to `limit` previous holders of `nick`, most recent first.

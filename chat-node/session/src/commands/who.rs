@@ -31,6 +31,7 @@ const HIDDEN_IP_PLACEHOLDER: &str = "255.255.255.255";
 struct WhoEntry<'a> {
     user: &'a User,
     account: Option<&'a str>,
+    real_name: &'a str,
     is_server_operator: bool,
     channel: Option<(&'a Channel, &'a Member)>,
 }
@@ -85,13 +86,15 @@ fn who_entries<'a>(
         return Box::new(std::iter::once(row(id, user)));
     }
     let mask = Glob::new(mask);
-    let texts = |user: &'a User| [&user.nick, &user.username, &user.host, &user.real_name];
-    let charge_scan = move |user| {
-        budget.try_spend(WorkBudget::SCAN_COST + texts(user).into_iter().map(String::len).sum::<usize>())
-    };
-    let users = replicas.directory().users().take_while(move |(_, user)| charge_scan(user));
-    let matching = users.filter(move |(_, user)| texts(user).into_iter().any(|text| mask.matches(text)));
-    Box::new(matching.filter_map(move |(id, user)| {
+    let directory = replicas.directory();
+    let users = directory.users().map(move |(id, user)| {
+        (id, user, [&*user.nick, &user.username, &user.host, directory.real_name_of(id)])
+    });
+    let users = users.take_while(move |(.., texts)| {
+        budget.try_spend(WorkBudget::SCAN_COST + texts.iter().map(|text| text.len()).sum::<usize>())
+    });
+    let matching = users.filter(move |(.., texts)| texts.iter().any(|text| mask.matches(text)));
+    Box::new(matching.filter_map(move |(id, user, _)| {
         let row = row(id, user);
         let shared = row.channel.is_some_and(|(channel, _)| channel.member(requester).is_some());
         (!user.modes.invisible || id == requester || shared).then_some(row)
@@ -107,6 +110,7 @@ fn who_entry<'a>(
     WhoEntry {
         user,
         account: replicas.directory().account_of(id).map(|account| &*account.name),
+        real_name: replicas.directory().real_name_of(id),
         is_server_operator: replicas.directory().is_server_operator(id),
         channel,
     }
@@ -162,7 +166,7 @@ fn choose_who_channel<'a>(
 
 impl WhoFormat<'_> {
     fn write(&self, row: &WhoEntry<'_>, out: &mut Vec<u8>) {
-        let WhoEntry { user, channel, account, .. } = row;
+        let WhoEntry { user, channel, account, real_name, .. } = row;
         let flags = self.flags(row);
         let channel: &str = channel.map_or("*", |(channel, _)| &channel.name);
         let line = LineWriter::begin(out);
@@ -170,7 +174,7 @@ impl WhoFormat<'_> {
             return line
                 .numeric(self.server, numeric::RPL_WHOREPLY, self.client)
                 .params([channel, &user.username, &user.host, self.server, &user.nick, &flags])
-                .trailing(&format!("0 {}", user.real_name));
+                .trailing(&format!("0 {real_name}"));
         };
         let mut line = line.numeric(self.server, numeric::RPL_WHOSPCRPL, self.client);
         for field in whox.fields() {
@@ -193,7 +197,7 @@ impl WhoFormat<'_> {
                 WhoField::Account => line.param(account.unwrap_or("0")),
                 WhoField::OpLevel => line.param("n/a"),
                 // Always the last field.
-                WhoField::RealName => return line.trailing(&user.real_name),
+                WhoField::RealName => return line.trailing(real_name),
             };
         }
         line.finish();

@@ -58,6 +58,9 @@ impl Delivery {
                 let receivers = self.user_change_recipients(room, clients, monitors, *user);
                 let body = Body::Account { prefix, account: account.as_deref() };
                 clients.broadcast(room, shard, event, &receivers, None, &body);
+                if room.replicas.directory().display_name_of_user(*user).is_some() {
+                    self.announce_real_name(room, clients, monitors, *user);
+                }
                 // The sign-in also applies to the user's other sessions.
                 for id in clients.connections.of_user(*user).to_vec() {
                     if requester.is_none_or(|requester| requester.id != id) {

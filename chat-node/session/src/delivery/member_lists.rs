@@ -48,7 +48,11 @@ pub(super) fn announce_newly_ranked(
         let account = directory.account_of(id).map_or("*", |account| &account.name);
         send_to_other_members(room, clients, channel, id, |has_extended_join, out| {
             let line = LineWriter::begin(out).command(&user.prefix, "JOIN").param(&channel.name);
-            if has_extended_join { line.param(account).trailing(&user.real_name) } else { line.finish() }
+            if has_extended_join {
+                line.param(account).trailing(directory.real_name_of(id));
+            } else {
+                line.finish();
+            }
         });
     }
 }

@@ -1,6 +1,8 @@
 //! Handles directory shard events about a user: nick, away status, real name and modes.
 
-use chat_protocol::{Capability, numeric};
+use std::collections::BTreeSet;
+
+use chat_protocol::{Capability, LineWriter, numeric};
 use chat_state::{
     command::{Command, DirectoryCommand, ProviderCommand},
     entry::Proposal,
@@ -10,7 +12,7 @@ use chat_state::{
 
 use crate::{
     clients::Clients,
-    commands::mode::send_user_modes,
+    commands::{mode::send_user_modes, profiles::write_profile},
     connection::{
         pending_commands::{ReplyTarget, Requester},
         table::Recipients,
@@ -61,6 +63,11 @@ impl Delivery {
                     requester,
                     &Body::SetName { prefix, real_name },
                 );
+                if let Command::Directory(DirectoryCommand::SetDisplayName { .. }) = proposal.command {
+                    for other in room.replicas.other_users_of_account(*user) {
+                        self.announce_real_name(room, clients, monitors, other);
+                    }
+                }
             }
             EventKind::UserModesChanged { .. } => {
                 confirm_user_modes(room, clients, requester, proposal);
@@ -88,6 +95,37 @@ impl Delivery {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Announces the real name of a signed-in user, after it has changed as a side effect of another event. The lines
+    /// have no msgid, and a resume does not replay them.
+    pub(super) fn announce_real_name(
+        &mut self,
+        room: &RoomView,
+        clients: &mut Clients,
+        monitors: &Monitors,
+        user: UserId,
+    ) {
+        let directory = room.replicas.directory();
+        let (Some(prefix), Some(account)) = (directory.prefix(user), directory.account_of(user)) else {
+            return;
+        };
+        let Recipients { immediate, deferred } = self.user_change_recipients(room, clients, monitors, user);
+        for id in immediate.into_iter().chain(deferred).collect::<BTreeSet<_>>() {
+            let Some(connection) = clients.connections.find(id) else { continue };
+            let Some(viewer) = connection.identity() else { continue };
+            if connection.has(Capability::Profiles) {
+                let viewer = directory.account_of(viewer.user).map(|account| &*account.name);
+                clients
+                    .for_connection(room, id)
+                    .reply(|_, out| write_profile(room, &account.name, viewer, out));
+            }
+            if clients.connections.find(id).is_some_and(|connection| connection.has(Capability::SetName)) {
+                clients.for_connection(room, id).reply(|_, out| {
+                    LineWriter::begin(out).command(prefix, "SETNAME").trailing(directory.real_name_of(user));
+                });
+            }
         }
     }
 

@@ -8,21 +8,23 @@ use crate::types::Framing;
 
 /// The connection settings that affect how a line is encoded: transport framing and IRCv3 capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LineFormat(u8);
+pub(crate) struct LineFormat(u16);
 
-const FRAMING_MASK: u8 = 0b11;
+const FRAMING_MASK: u16 = 0b11;
 
-const TAGS: u8 = 1 << 2;
+const TAGS: u16 = 1 << 2;
 
-const TIME: u8 = 1 << 3;
+const TIME: u16 = 1 << 3;
 
-const EXTENDED_JOIN: u8 = 1 << 4;
+const EXTENDED_JOIN: u16 = 1 << 4;
 
-const ACCOUNT: u8 = 1 << 5;
+const ACCOUNT: u16 = 1 << 5;
 
-const MULTILINE: u8 = 1 << 6;
+const MULTILINE: u16 = 1 << 6;
 
-const REDACTION: u8 = 1 << 7;
+const REDACTION: u16 = 1 << 7;
+
+const PROFILES: u16 = 1 << 8;
 
 impl LineFormat {
     pub(crate) fn new(framing: Framing, capabilities: Capabilities) -> Self {
@@ -38,6 +40,7 @@ impl LineFormat {
             (Capability::AccountTag, ACCOUNT),
             (Capability::Multiline, MULTILINE),
             (Capability::Redaction, REDACTION),
+            (Capability::Profiles, PROFILES),
         ] {
             if capabilities.contains(capability) {
                 bits |= bit;
@@ -80,6 +83,10 @@ impl LineFormat {
 
     pub(super) fn has_redaction(self) -> bool {
         self.0 & REDACTION != 0
+    }
+
+    pub(super) fn has_profiles(self) -> bool {
+        self.0 & PROFILES != 0
     }
 }
 

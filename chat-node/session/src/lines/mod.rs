@@ -21,7 +21,10 @@ use chat_state::{
     ids::{Lineage, Position, ShardId},
 };
 
-use crate::lines::{encode::LineFormat, labeled_response::LabelTag, redaction::Redaction};
+use crate::{
+    display_names::DISPLAY_NAME_TAG,
+    lines::{encode::LineFormat, labeled_response::LabelTag, redaction::Redaction},
+};
 
 /// Message tag that advances the client's resume position. Its value is the msgid of another event, which the
 /// client should treat as already received.
@@ -30,13 +33,15 @@ const SEEN_TAG: &str = "chatroom.dev/seen";
 /// Message tag on a search result that identifies its direct conversation by the other user's nick.
 const CONVERSATION_TAG: &str = "chatroom.dev/conversation";
 
-/// Event metadata that is sent in message tags: time, msgid, account and bot flag.
+/// Event metadata that is sent in message tags: time, msgid, account, display name and bot flag.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventMetadata<'a> {
     pub(crate) time_ms: u64,
     pub(crate) msgid: MsgId,
     /// The account that the sender is signed in to, or `None` for a guest.
     pub(crate) account: Option<&'a str>,
+    /// The current display name of `account`.
+    pub(crate) display_name: Option<&'a str>,
     pub(crate) is_bot: bool,
 }
 
@@ -100,6 +105,9 @@ impl TagContext<'_> {
         line = line.tag("msgid", &self.meta.msgid.to_string());
         if self.meta.is_bot {
             line = line.tag("bot", "");
+        }
+        if self.variant.has_profiles() {
+            line = line.tag_if_some(DISPLAY_NAME_TAG, self.meta.display_name);
         }
         if let Some(id) = self.recipient.id {
             line = line.tag(ID_TAG, &id.to_string());

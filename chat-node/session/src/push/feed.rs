@@ -34,6 +34,7 @@ pub struct PushMessage {
     pub time_ms: u64,
     pub conversation: ConversationKey,
     pub author: PersonId,
+    pub author_display_name: Option<Arc<str>>,
     pub target: Target,
     /// The channel's name, or `None` for a direct message.
     pub channel_name: Option<Arc<str>>,
@@ -150,13 +151,15 @@ fn push_message(room: &RoomView, shard: ShardId, event: &Event) -> Option<PushMe
     if !message.kind.is_text() || message.is_ctcp() {
         return None;
     }
+    let meta = room.replicas.event_meta(shard, event);
     Some(PushMessage {
         shard,
         position: event.position,
-        msgid: room.replicas.event_meta(shard, event).msgid,
+        msgid: meta.msgid,
         time_ms: event.time_ms,
         conversation: ConversationKey::for_message(event.actor?, target, message),
         author: event.author()?,
+        author_display_name: meta.display_name.map(Arc::from),
         target: target.clone(),
         channel_name: matches!(target, Target::Channel { .. }).then(|| Arc::clone(name)),
         number: *number,

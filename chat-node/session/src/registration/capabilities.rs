@@ -137,6 +137,9 @@ fn offered_capabilities(room: &RoomView) -> chat_protocol::Capabilities {
             [Capability::EventPlayback, Capability::Multiline, Capability::Redaction, Capability::Search];
         offered = rich.into_iter().fold(offered, Capabilities::without);
     }
+    if !room.replicas.directory().level().supports(Feature::Profiles) {
+        offered = offered.without(Capability::Profiles);
+    }
     if room.push_config().is_none() {
         offered = offered.without(Capability::WebPush).without(Capability::SojuWebPush);
     }

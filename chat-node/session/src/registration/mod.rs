@@ -214,8 +214,15 @@ fn start_pass_sign_in<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &mut Sign
     let nick = registration.nick.clone().unwrap_or_default();
     let known =
         |name: &str| cx.room.offers_accounts() && cx.room.replicas.directory().account(name).is_some();
-    let (account, password) = match pass.split_once(':') {
-        Some((account, password)) if known(account) => (account, password),
+    let named =
+        pass.split_once(':').map(|(typed, password)| (typed, cx.room.account_for_sign_in(typed), password));
+    // The nick's own password may contain a colon, after any text.
+    let is_meant =
+        |typed: &str, account: &str| typed == account || !known(&nick) || nick.eq_ignore_ascii_case(account);
+    let (account, password) = match &named {
+        Some((typed, account, password)) if known(account) && is_meant(typed, account) => {
+            (&**account, *password)
+        }
         _ if known(&nick) => (&*nick, &*pass),
         _ => {
             let Some(guests) = &cx.room.config.guest_account else {
@@ -244,9 +251,10 @@ fn pending_account_of_registration(room: &RoomView, registration: &Registration)
     if let Some(signed_in) = &registration.signed_in {
         return room.first_pending_account([Some(&*signed_in.account)]);
     }
-    let named_account = registration.pass.as_ref()?.split_once(':').map(|(account, _)| account);
+    let named_account =
+        registration.pass.as_ref()?.split_once(':').map(|(typed, _)| room.account_for_sign_in(typed));
     let guest_account = room.config.guest_account.as_deref();
-    room.first_pending_account([named_account, registration.nick.as_deref(), guest_account])
+    room.first_pending_account([named_account.as_deref(), registration.nick.as_deref(), guest_account])
 }
 
 /// Converts a msgid into a log position to resume from. Returns `None` if the msgid refers to a shard

@@ -3,7 +3,7 @@
 //! The listeners keep a few connection slots for this purpose. They cannot tell who is connecting, so this
 //! module disconnects every client in such a slot that does not sign in as a server operator in time.
 
-use chat_state::command::{SignInProof, SignedIn};
+use chat_state::command::SignedIn;
 
 use crate::{
     clients::Clients,
@@ -26,7 +26,7 @@ pub(super) fn has_signed_in_to_operator_account(
     match &registration.signed_in {
         None => false,
         // The claims of a new token are stored only when the session is opened.
-        Some(SignedIn { account, proof: SignInProof::Attested(user) }) => {
+        Some(SignedIn { account, proof }) if let Some(user) = proof.attested_user() => {
             room.token_may_grant_server_operator(account, &user.attestation.facts)
         }
         Some(SignedIn { account, .. }) => {

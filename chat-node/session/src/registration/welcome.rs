@@ -64,9 +64,15 @@ pub(super) fn send_own_join(
         msgid(shard, room.replicas.lineage_at(shard, position), position)
     };
     let account = room.replicas.directory().account_of(user).map(|account| &*account.name);
-    let meta =
-        EventMetadata { time_ms: room.now.unix_ms, msgid: at(shard), account, is_bot: found.modes.bot };
-    let (name, real_name) = (&*channel.name, &*found.real_name);
+    let display_name = room.replicas.directory().display_name_of_user(user);
+    let meta = EventMetadata {
+        time_ms: room.now.unix_ms,
+        msgid: at(shard),
+        account,
+        display_name,
+        is_bot: found.modes.bot,
+    };
+    let (name, real_name) = (&*channel.name, display_name.unwrap_or(&found.real_name));
     let body = Body::Join { prefix: &found.prefix, name, real_name, seen: Some(at(directory)) };
     let mut line = Vec::new();
     body.write(

@@ -16,6 +16,12 @@ impl RoomView {
         self.replicas.directory().users_of_account(account).iter().any(|user| channel.member(*user).is_some())
     }
 
+    /// Returns whether an account that has `channel` in its channel list is shown as an offline member. A locked account
+    /// is not, because its owner cannot return.
+    pub(crate) fn is_offline_member(&self, account: &str, channel: ChannelId) -> bool {
+        !self.is_account_in_channel(account, channel) && !self.replicas.directory().is_locked(account)
+    }
+
     /// Returns whether `nick` is the name of an account other than the shared guest account.
     pub(crate) fn is_personal_account(&self, nick: &str) -> bool {
         self.replicas.directory().account(nick).is_some() && !self.is_guest_account(nick)

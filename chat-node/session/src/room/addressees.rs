@@ -11,6 +11,10 @@ use chat_state::{
 
 use crate::room::replicas::Replicas;
 
+/// The away message of a locked account, whose owner cannot sign in.
+const ACCOUNT_LOCKED_MESSAGE: &str =
+    "This account is locked. Nobody reads its messages unless an administrator unlocks it";
+
 /// The user to whom a direct message or an invitation is proposed.
 pub(crate) struct Addressee<'a> {
     pub(crate) id: UserId,
@@ -50,13 +54,21 @@ impl Replicas {
         self.directory().users_by_account_number(account.number).filter(|other| *other != user).collect()
     }
 
+    /// Returns the away message of one user, or `None` if the user is not away.
+    pub(crate) fn away_message(&self, user: UserId) -> Option<&str> {
+        let directory = self.directory();
+        let message = directory.user(user)?.away_message()?;
+        let is_locked = directory.account_of(user).is_some_and(|account| directory.is_locked(&account.name));
+        Some(if is_locked { ACCOUNT_LOCKED_MESSAGE } else { message })
+    }
+
     /// Returns the away message for a sender who addressed `recipient` as `name`.
     ///
     /// If `name` is the nick of a user with a session, that user's status applies. Otherwise, the account is
     /// away only if all its users that have a session are away.
     pub(crate) fn away_reply(&self, recipient: UserId, name: &str) -> Option<&str> {
         let user = self.directory().user(recipient)?;
-        let own_message = user.away_message()?;
+        let own_message = self.away_message(recipient)?;
         if user.nick == name && !user.sessions.is_empty() {
             return Some(own_message);
         }

@@ -29,7 +29,9 @@ impl Replicas {
             && let Some(Attribution { author, is_bot, .. }) = &message.attribution
         {
             let account = author.as_ref().map(|author| &*author.name);
-            return EventMetadata { time_ms: event.time_ms, msgid, account, is_bot: *is_bot };
+            let display_name =
+                author.as_ref().and_then(|author| self.directory().display_name(author.number));
+            return EventMetadata { time_ms: event.time_ms, msgid, account, display_name, is_bot: *is_bot };
         }
         let account = event.actor.and_then(|actor| self.directory().account_of(actor));
         let sender = event.actor.and_then(|actor| self.directory().user(actor));
@@ -37,6 +39,9 @@ impl Replicas {
             time_ms: event.time_ms,
             msgid,
             account: account.map(|account| &*account.name),
+            display_name: account
+                .and(event.actor)
+                .and_then(|actor| self.directory().display_name_of_user(actor)),
             is_bot: sender.is_some_and(|sender| sender.modes.bot),
         }
     }

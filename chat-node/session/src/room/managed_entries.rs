@@ -6,11 +6,12 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
+use chat_features::Feature;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
     command::{Credentials, Fingerprint, PasswordKeys},
@@ -22,6 +23,8 @@ use chat_state::{
 #[derive(Debug)]
 pub struct ManagedEntry {
     pub name: Box<str>,
+    /// The name of the account's file, if `name` was derived from it.
+    pub derived_from: Option<Box<str>>,
     /// `false` if the account's file could not be read. Such an account is left unchanged.
     is_usable: bool,
     certificates: BTreeSet<Fingerprint>,
@@ -37,12 +40,28 @@ impl ManagedEntry {
     pub fn new(name: &str, certificates: BTreeSet<Fingerprint>) -> Self {
         Self {
             name: name.into(),
+            derived_from: None,
             is_usable: true,
             certificates,
             password: OnceLock::new(),
             is_awaited: AtomicBool::new(false),
             synced: SyncPosition::default(),
         }
+    }
+
+    /// Records that the entry's name was derived from `file_name`, which is not a nick.
+    pub fn with_derived_name(self, file_name: &str) -> Self {
+        Self { derived_from: Some(file_name.into()), ..self }
+    }
+
+    /// Returns whether the entry must not be written to the log, because its name is derived.
+    ///
+    /// Such an entry never displaces another account. It also waits for all nodes to support it, because an older node
+    /// would find no entry for the account and lock it.
+    pub(crate) fn is_blocked(&self, directory: &Directory) -> bool {
+        self.derived_from.is_some()
+            && (!directory.level().supports(Feature::DerivedManagedNames)
+                || directory.account(&self.name).is_some_and(|account| !account.is_managed()))
     }
 
     /// Creates the entry of an account whose file could not be read.
@@ -82,6 +101,8 @@ struct SharedList {
     entries: Vec<ManagedEntry>,
     removed_accounts_locked: SyncPosition,
     all_synced: SyncPosition,
+    /// The indexes of the entries that the synchronisation has skipped. See [`ManagedEntry::is_blocked`].
+    blocked: Mutex<BTreeSet<usize>>,
 }
 
 impl ManagedEntries {
@@ -110,6 +131,33 @@ impl ManagedEntries {
     /// Returns the entries whose files could be read.
     pub fn usable(&self) -> impl Iterator<Item = &ManagedEntry> {
         self.all().iter().filter(|entry| entry.is_usable)
+    }
+
+    /// Returns the number of entries whose derived name cannot be used, and the first `limit` of these entries.
+    pub fn blocked(&self, limit: usize) -> (usize, Vec<&ManagedEntry>) {
+        let indexes = self.blocked_indexes();
+        (indexes.len(), indexes.iter().take(limit).map(|index| &self.all()[*index]).collect())
+    }
+
+    pub(crate) fn mark_blocked(&self, entry: &ManagedEntry) {
+        self.blocked_indexes().extend(self.index_of(&entry.name));
+    }
+
+    /// Marks the entries that are no longer blocked as not yet synchronised.
+    pub(crate) fn retry_blocked(&self, directory: &Directory) {
+        self.blocked_indexes().retain(|index| {
+            let entry = &self.all()[*index];
+            let is_blocked = entry.is_blocked(directory);
+            if !is_blocked {
+                entry.synced.clear();
+                self.all_synced().clear();
+            }
+            is_blocked
+        });
+    }
+
+    fn blocked_indexes(&self) -> MutexGuard<'_, BTreeSet<usize>> {
+        self.0.blocked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the log position at which every managed account without an entry was locked.

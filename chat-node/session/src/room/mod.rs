@@ -2,6 +2,7 @@
 //!
 //! Only the worker changes its [`RoomView`]. Every other module receives a shared reference.
 
+mod account_names;
 mod accounts;
 pub(crate) mod addressees;
 pub(crate) mod backpressure;

@@ -108,6 +108,7 @@ impl RoomView {
         let is_named = || {
             names.iter().any(|name| casemap::eq_ignore_case(name, &account.name))
                 && !self.has_untrusted_name(account)
+                && !self.blocks_managed_entry(account)
         };
         let meets_rule = || {
             self.unexpired_claims(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))

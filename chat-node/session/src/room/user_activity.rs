@@ -30,7 +30,7 @@ pub(crate) struct UserActivity {
 
 impl UserActivity {
     pub(crate) fn new(directory: &Directory) -> Self {
-        let closing = directory.closing().map(|(user, closing)| (user, closing.user.real_name.clone()));
+        let closing = directory.closing().map(|(user, _)| (user, directory.real_name_of(user).to_owned()));
         Self {
             known_since_ms: directory.time_ms(),
             last_wrote_ms: HashMap::new(),
@@ -68,7 +68,7 @@ impl UserActivity {
                 self.invisible.remove(user);
                 let closing = directory.closing_user(*user);
                 self.closing_real_names
-                    .extend(closing.map(|closing| (*user, closing.user.real_name.clone())));
+                    .extend(closing.map(|_| (*user, directory.real_name_of(*user).to_owned())));
                 None
             }
             EventKind::UserModesChanged { user, modes } => {
@@ -80,7 +80,7 @@ impl UserActivity {
                 None
             }
             EventKind::NickReleased { user, .. } => self.closing_real_names.remove(user),
-            EventKind::NickChanged { user, .. } => directory.user(*user).map(|user| user.real_name.clone()),
+            EventKind::NickChanged { user, .. } => Some(directory.real_name_of(*user).to_owned()),
             _ => None,
         };
         if let Some(real_name) = real_name {

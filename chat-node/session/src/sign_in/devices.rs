@@ -72,7 +72,7 @@ pub(crate) fn issue_token_after_sign_in<Who>(cx: &mut CommandContext<'_, Who>, s
     let account = cx.room.replicas.directory().account(&signed_in.account);
     let earns_token = match signed_in.proof {
         SignInProof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
-        SignInProof::Identity(_) | SignInProof::Attested(_) => true,
+        SignInProof::Identity(_) | SignInProof::Attested(_) | SignInProof::AttestedWithProfile(..) => true,
         SignInProof::Device(_) => false,
     };
     if earns_token {

@@ -45,9 +45,10 @@ impl SignIns {
         host: &str,
         account: &str,
     ) -> Result<([u8; 16], u32), HttpAuthError> {
-        self.check_attempt_limit(room, host, account)?;
-        check_not_pending(room, account)?;
-        Ok(self.password_parameters(room, account))
+        let account = room.account_for_sign_in(account);
+        self.check_attempt_limit(room, host, &account)?;
+        check_not_pending(room, &account)?;
+        Ok(self.password_parameters(room, &account))
     }
 
     pub(crate) fn authenticate_http(
@@ -58,7 +59,7 @@ impl SignIns {
     ) -> Result<AccountNumber, HttpAuthError> {
         let account = match credentials {
             HttpCredentials::Password { account, keys } => {
-                self.account_by_password(room, host, account, keys)
+                self.account_by_password(room, host, &room.account_for_sign_in(account), keys)
             }
             HttpCredentials::ProviderUser(user) => account_by_provider_user(room, user),
             HttpCredentials::ResumeToken(text) => account_by_resume_token(room, text),

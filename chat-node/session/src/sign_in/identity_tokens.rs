@@ -1,8 +1,11 @@
 //! SASL OAUTHBEARER (RFC 7628): sign-in with a token from an identity provider.
 
-use chat_protocol::casemap;
+use chat_features::Feature;
 use chat_state::{
-    command::{AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, SignInProof, SignedIn},
+    command::{
+        AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, ProviderProfile, SignInProof,
+        SignedIn,
+    },
     directory::AccountKind,
     ids::ShardId,
 };
@@ -10,10 +13,12 @@ use chat_state::{
 use crate::{
     clients::context::CommandContext,
     connection::sign_in::{AuthMethod, CheckPurpose, SaslStep},
+    display_names::shortened_display_name,
     service::Service,
     sign_in::{
         SignIns,
         outcome::complete_sign_in,
+        provider_names::{Username, choose_account_name},
         sasl::send_sasl_challenge,
         token_job::{ProviderUser, TokenJob},
     },
@@ -58,7 +63,7 @@ impl SignIns {
     }
 
     fn sign_in_provider_user<Who>(&mut self, cx: &mut CommandContext<'_, Who>, person: ProviderUser) {
-        match resolve_provider_account(cx, person.clone()) {
+        match resolve_provider_account(cx, &person) {
             // A managed account is about to take over the name.
             Ok(signed_in) if cx.room.is_account_pending(&signed_in.account) => {
                 self.wait_for_account(cx, &signed_in.account, move |sign_ins, cx| {
@@ -73,11 +78,12 @@ impl SignIns {
 
 fn resolve_provider_account<Who>(
     cx: &mut CommandContext<'_, Who>,
-    person: ProviderUser,
+    person: &ProviderUser,
 ) -> Result<SignedIn, String> {
-    let ProviderUser { subject, identities, former_identities, account: wanted, attestation } = person;
+    let ProviderUser { identities, former_identities, account: wanted, .. } = person;
+    let attestation = person.attestation.clone();
     let (directory, is_recorded) = (cx.room.replicas.directory(), cx.room.supports_attestations());
-    let known = (identities.iter().chain(&former_identities))
+    let known = (identities.iter().chain(former_identities))
         .find_map(|identity| Some((*identity, directory.account_of_identity(identity)?.name.to_string())));
     let first = *identities.first().ok_or("The token names nobody")?;
     let (identity, own) = known.map_or((first, None), |(identity, own)| (identity, Some(own)));
@@ -92,13 +98,15 @@ fn resolve_provider_account<Who>(
     }
     let is_of_provider =
         |name: &str| directory.account(name).is_some_and(|account| account.kind == AccountKind::Identified);
-    let (account, name_source) = match (wanted, own) {
+    let is_new = own.is_none();
+    let (account, name_source) = match (wanted.clone(), own) {
         (Ok((name, NameSource::Link)), _) if is_recorded && is_of_provider(&name) => (name, NameSource::Link),
         // The source of the name matters only for a new account.
         (_, Some(own)) => (own, NameSource::EmailAddress),
         (wanted, None) => {
             let (name, source) = wanted?;
-            check_account_name_available(cx, &name, &subject)?;
+            let current = cx.connection().identity().and_then(|identity| directory.account_of(identity.user));
+            let name = choose_account_name(cx.room, person, (&name, source), current)?;
             // Without attestations, nothing would later distinguish this account from one whose name is
             // trusted to grant rights.
             let is_unproven =
@@ -114,39 +122,23 @@ fn resolve_provider_account<Who>(
     if Service::from_target(&account).is_some() {
         return Err(format!("{account} cannot be the name of an account"));
     }
-    let person = AttestedUser { identity, aliases: identities, name_source, attestation };
-    let proof =
-        if is_recorded { SignInProof::Attested(Box::new(person)) } else { SignInProof::Identity(identity) };
+    let attested = Box::new(AttestedUser { identity, aliases: identities.clone(), name_source, attestation });
+    let proof = if directory.level().supports(Feature::Profiles) {
+        let username = wanted.as_ref().ok().filter(|(_, source)| *source != NameSource::Link);
+        let username = username.map(|(text, _)| Username::new(text, cx.room.max_nick_bytes()));
+        let profile = ProviderProfile {
+            username: username
+                .filter(|username| is_new || username.gives_name(&account))
+                .map(|name| name.hash()),
+            display_name: person.display_name.as_deref().and_then(shortened_display_name),
+        };
+        SignInProof::AttestedWithProfile(attested, Box::new(profile))
+    } else if is_recorded {
+        SignInProof::Attested(attested)
+    } else {
+        SignInProof::Identity(identity)
+    };
     Ok(SignedIn { account, proof })
-}
-
-/// Checks that a first-time user of the identity provider may take the account name `account`. The error
-/// is a message for the client.
-fn check_account_name_available<Who>(
-    cx: &CommandContext<'_, Who>,
-    account: &str,
-    subject: &str,
-) -> Result<(), String> {
-    let directory = cx.room.replicas.directory();
-    let Some(present) = directory.account(account) else { return Ok(()) };
-    if present.kind == AccountKind::Identified {
-        tracing::warn!(
-            account,
-            subject,
-            "rejected a sign-in because the account belongs to another identity. If it is the same user and the \
-             issuer or client ID has changed, set accounts.oidc.previousIssuers or accounts.oidc.links"
-        );
-    }
-    if present.kind != AccountKind::Registered {
-        return Err(format!("The account {account} belongs to somebody else: ask an administrator"));
-    }
-    let own = cx.connection().identity().and_then(|identity| directory.account_of(identity.user));
-    if own.is_some_and(|own| casemap::eq_ignore_case(&own.name, account)) {
-        return Ok(());
-    }
-    Err(format!(
-        "The account {account} exists already. If it is yours, sign in with its password, and then with the identity provider"
-    ))
 }
 
 /// Rejects an OAUTHBEARER token by sending the JSON error challenge of RFC 7628.

@@ -44,7 +44,7 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
         let text = "Everybody has the password of this account, so nobody can sign in to it";
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), text);
     }
-    let has_token = matches!(signed_in.proof, SignInProof::Identity(_) | SignInProof::Attested(_));
+    let has_token = signed_in.proof.is_from_provider();
     let account = cx.room.replicas.directory().account(&signed_in.account);
     if !has_token && account.is_some_and(|account| !cx.room.may_sign_in_without_token(account)) {
         return reject_password(cx, &CheckPurpose::SignIn(via), CloseReason::ProviderRequired);

@@ -92,7 +92,9 @@ impl SignIns {
             SaslStep::External => {
                 let certificate = cx.connection().client_info.certificate?;
                 let account = cx.room.replicas.directory().account_of_certificate(&certificate)?;
-                if !message.is_empty() && !casemap::eq_ignore_case(message, &account.name) {
+                if !message.is_empty()
+                    && !casemap::eq_ignore_case(&cx.room.account_for_sign_in(message), &account.name)
+                {
                     return None;
                 }
                 let signed_in = password_sign_in(account);
@@ -107,8 +109,9 @@ impl SignIns {
                 if parts.next().is_some() {
                     return None;
                 }
-                if check_authzid(cx, authzid, account) {
-                    self.check_password(cx, account, password, CheckPurpose::SignIn(AuthMethod::Sasl));
+                let account = cx.room.account_for_sign_in(account);
+                if check_authzid(cx, authzid, &account) {
+                    self.check_password(cx, &account, password, CheckPurpose::SignIn(AuthMethod::Sasl));
                 }
             }
             SaslStep::ScramFirst => self.scram_first(cx, message)?,
@@ -126,7 +129,7 @@ impl SignIns {
         let gs2_header_base64 = STANDARD.encode(message.strip_suffix(bare)?);
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let nonce = nonce.split(',').next().filter(|nonce| !nonce.is_empty())?;
-        let account = name.replace("=2C", ",").replace("=3D", "=");
+        let account = cx.room.account_for_sign_in(&name.replace("=2C", ",").replace("=3D", "=")).into_owned();
         if !check_authzid(cx, authzid.strip_prefix("a=").unwrap_or(authzid), &account) {
             return Some(());
         }
@@ -207,7 +210,7 @@ fn pending_account_of_response<Who>(
             return None;
         }
     };
-    cx.room.first_pending_account([Some(account)])
+    cx.room.first_pending_account([Some(&*cx.room.account_for_sign_in(account))])
 }
 
 /// Returns the comma-separated list of SASL mechanisms available to this client.
@@ -264,7 +267,7 @@ pub(super) fn send_sasl_challenge<Who>(cx: &mut CommandContext<'_, Who>, next: S
 /// sends `ERR_SASLFAIL` and returns `false`.
 fn check_authzid<Who>(cx: &mut CommandContext<'_, Who>, authzid: &str, account: &str) -> bool {
     let is_own = authzid.is_empty()
-        || casemap::eq_ignore_case(authzid, account)
+        || casemap::eq_ignore_case(&cx.room.account_for_sign_in(authzid), account)
         || casemap::eq_ignore_case(authzid, &cx.client_name());
     if !is_own {
         let text = "Nobody can sign in for somebody else: leave the authorization identity empty";

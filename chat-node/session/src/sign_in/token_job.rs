@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chat_state::command::{Attestation, IdentityHash, NameSource};
+use chat_state::command::{Attestation, Fact, IdentityHash, NameSource};
 
 use crate::{connection::job_owner::JobOwner, types::ConnectionId};
 
@@ -29,11 +29,15 @@ pub struct ProviderUser {
     pub identities: Vec<IdentityHash>,
     /// Like `identities`, but computed with the identity provider's previous issuer URLs.
     pub former_identities: Vec<IdentityHash>,
-    /// The account name to use if this is the user's first sign-in, and where the name came from. The name is
-    /// a valid nick.
+    /// The name from which the account gets its name at the user's first sign-in, and where it came from. The name of a
+    /// link is a valid nick. A username can be any text.
     ///
-    /// Contains an error message if no usable name was found.
+    /// Contains an error message if the token has no username.
     pub account: Result<(String, NameSource), String>,
+    /// The user's full name, as the provider has sent it.
+    pub display_name: Option<String>,
+    /// The fact in `attestation` that stands for the user's email address.
+    pub email: Option<Fact>,
     pub attestation: Attestation,
 }
 

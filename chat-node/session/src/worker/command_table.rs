@@ -20,6 +20,7 @@ use crate::{
         names::handle_names,
         nick_service::{handle_nickserv, register_own_nick},
         preferences::{handle_accept, handle_mute, handle_notify, handle_silence},
+        profiles::handle_profile,
         read_marker::handle_markread,
         redact::handle_redact,
         server::{
@@ -135,7 +136,7 @@ static COMMANDS: &[CommandInfo] = &[
     command("LUSERS", "").handler(|cx, _, _| send_lusers(cx)),
     command("MARKREAD", "<channel or nick> [timestamp=<time>]")
         .handler(|cx, line, _| handle_markread(cx, line)),
-    command("MEMBERS", "<channel> [<nick prefix>]")
+    command("MEMBERS", "<channel> [<name prefix>]")
         .required_params(1)
         .sent_per_channel()
         .handler(|cx, line, _| handle_members(cx, line)),
@@ -180,6 +181,9 @@ static COMMANDS: &[CommandInfo] = &[
     command("PRIVMSG", "<target>{,<target>} <text>")
         .message()
         .retryable_handler(|cx, line, components| handle_message(cx, components.sign_ins, line)),
+    command("PROFILE", "<account>{,<account>}")
+        .required_params(1)
+        .handler(|cx, line, _| handle_profile(cx, line)),
     command("QUIT", "[<reason>]")
         .unregistered_handler(|cx, _, _| cx.close(CloseReason::Quit))
         .handler(|cx, line, _| handle_quit(cx, line)),

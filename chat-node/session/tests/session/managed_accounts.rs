@@ -220,3 +220,37 @@ fn a_sign_in_that_waits_for_too_long_is_told_to_try_again() {
     room.advance_time(PENDING_ACCOUNT_TIMEOUT_MS + 100);
     assert!(room.run(ann, &[]).contains("still being updated, please try again"));
 }
+
+#[test]
+fn an_entry_with_a_derived_name_waits_instead_of_displacing_an_account() {
+    let mut room = empty_room();
+    let owner = connect(&mut room, 1);
+    room.run(owner, &["NICK zoe-mueller", REGISTER[1], "NICKSERV REGISTER battery-staple"]);
+    let entries = scan(&mut room, vec![entry("zoe-mueller").with_derived_name("zoe.mueller")]);
+    finish_hashing(&mut room, &entries, "zoe-mueller", PASSWORD);
+    let signs_in = |room: &mut Room, number: usize, password: &str| {
+        let id = connect(room, number);
+        let lines = [&*format!("PASS zoe.mueller:{password}"), &format!("NICK device{number}"), REGISTER[1]];
+        room.run(id, &lines).contains(" 900 ")
+    };
+    assert_eq!(entries.blocked(1).0, 1);
+    assert!(!signs_in(&mut room, 2, PASSWORD));
+    assert!(signs_in(&mut room, 3, "battery-staple"));
+
+    room.run(owner, &["NICKSERV DROP zoe-mueller"]);
+    room.advance_time(3_000);
+    assert_eq!(entries.blocked(1).0, 0);
+    assert!(signs_in(&mut room, 4, PASSWORD));
+}
+
+#[test]
+fn a_provider_account_does_not_get_the_rights_of_an_entry_that_it_blocks() {
+    let mut room = empty_room();
+    let id = connect(&mut room, 1);
+    let sign_in = sasl("OAUTHBEARER", "n,,\x01auth=Bearer 1/ann/\x01\x01").lines;
+    room.run(id, &sign_in.iter().map(String::as_str).collect::<Vec<_>>());
+    assert!(room.run(id, &["NICK ann", REGISTER[1], "CAP END"]).contains(" 001 "));
+    let entries = scan(&mut room, vec![entry("ann").with_derived_name("änn")]);
+    finish_hashing(&mut room, &entries, "ann", PASSWORD);
+    assert!(room.run(id, &["OPER ann"]).contains(" 491 "));
+}

@@ -3,13 +3,11 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use chat_protocol::name;
+use chat_session::derive_nick;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{from_value, json};
 
-use super::{
-    policy::{Policy, username_to_nick},
-    signatures, token,
-};
+use super::{policy::Policy, signatures, token};
 
 const NICK_LENGTH: usize = 30;
 
@@ -42,7 +40,7 @@ pub fn identity_token(input: &[u8]) {
     let Ok(claims) = verify(&format!("{message}.{signature}")) else { return };
     assert!(claims.text("sub").is_some_and(|subject| !subject.is_empty()), "the token is for nobody");
     assert!(!policy.map_to_user(&claims).identities.is_empty(), "a person has no identity");
-    let account = claims.text("preferred_username").and_then(|name| username_to_nick(name, NICK_LENGTH));
+    let account = claims.text("preferred_username").and_then(|name| derive_nick(name, NICK_LENGTH));
     assert!(
         account.is_none_or(|account| name::is_valid_nick(&account, NICK_LENGTH)),
         "an account is not a nick"

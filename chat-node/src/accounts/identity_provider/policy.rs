@@ -1,4 +1,4 @@
-//! Maps a user's claims to identities, an account name and the facts that sign-in rules check. The settings
+//! Maps a user's claims to identities, names and the facts that sign-in rules check. The settings
 //! used here can be reloaded at runtime.
 
 use std::{
@@ -7,8 +7,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use chat_protocol::name;
-use chat_session::{ProviderUser, SignInRules};
+use chat_session::{ProviderUser, SignInRules, UserAttribute};
 use chat_state::command::{Attestation, Fact, IdentityHash, NameSource};
 use contract::config::{self, NodeConfig};
 use serde_json::Value;
@@ -23,7 +22,6 @@ const ENTRA_ISSUER_PREFIX: &str = "https://login.microsoftonline.com/";
 pub(super) struct Policy {
     pub(super) config: config::IdentityProvider,
     pub(super) rules: SignInRules,
-    nick_length: usize,
     /// Names of the claims that the sign-in rules refer to.
     rule_claims: BTreeSet<String>,
     /// Hashes of the claim values that the sign-in rules check for.
@@ -38,7 +36,6 @@ impl Policy {
         let claims = all().flat_map(|rule| &rule.claims).flat_map(BTreeMap::keys);
         Some(Self {
             config,
-            nick_length: node.chat.limits.nick_length.into(),
             rule_claims: claims.map(|name| name.trim().to_owned()).collect(),
             rule_facts: rules.referenced_facts(),
             reads_email: all().any(|rule| {
@@ -91,16 +88,17 @@ impl Policy {
         if !self.rules.admits(&facts) {
             self.log_rejection(claims);
         }
+        let email = claims.text("email").map(|email| UserAttribute::Email(email).to_fact());
         ProviderUser {
             subject: claims.subject.clone(),
             identities: identities_at(&self.config.issuer).collect(),
             former_identities: (self.config.previous_issuers.iter())
                 .flat_map(|issuer| identities_at(issuer.trim()))
                 .collect(),
-            account: link.map_or_else(
-                || self.derive_account_name(claims),
-                |(name, _)| Ok((name.clone(), NameSource::Link)),
-            ),
+            account: link
+                .map_or_else(|| self.username(claims), |(name, _)| Ok((name.clone(), NameSource::Link))),
+            display_name: display_name(claims, claims.text(&self.config.username_claim)),
+            email: email.filter(|email| facts.contains(email)),
             attestation: Attestation { facts, issued_at_s },
         }
     }
@@ -110,7 +108,7 @@ impl Policy {
         self.config.id_claim.as_deref().map(str::trim).or(default)
     }
 
-    fn derive_account_name(&self, claims: &Claims) -> Result<(String, NameSource), String> {
+    fn username(&self, claims: &Claims) -> Result<(String, NameSource), String> {
         let claim = &self.config.username_claim;
         // Fall back to the email address only if allow rules are set. Without rules, the missing claim may be
         // all that keeps outsiders out of the room.
@@ -121,9 +119,10 @@ impl Policy {
                 "The token does not have the claim {claim}: an administrator can set another usernameClaim"
             )
         })?;
-        let account = username_to_nick(username, self.nick_length)
-            .ok_or_else(|| format!("{} cannot be the name of an account", username.escape_debug()))?;
-        Ok((account, if username.contains('@') { NameSource::EmailAddress } else { NameSource::Username }))
+        Ok((
+            username.to_owned(),
+            if username.contains('@') { NameSource::EmailAddress } else { NameSource::Username },
+        ))
     }
 
     fn log_rejection(&self, claims: &Claims) {
@@ -140,40 +139,33 @@ impl Policy {
     }
 }
 
-/// Converts a provider's username to a valid nick, such as `ann-smith` for `ann.smith@example.org`.
-///
-/// Returns `None` if the part before the `@` has no ASCII letter or digit.
-pub(super) fn username_to_nick(username: &str, nick_length: usize) -> Option<String> {
-    let local = username.split('@').next().unwrap_or_default();
-    let mut nick: String = local
-        .chars()
-        .map(|char| if name::is_valid_nick(&format!("a{char}"), 2) { char } else { '-' })
-        .collect();
-    if nick.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
-        nick.insert(0, '_');
-    }
-    nick.truncate(nick_length);
-    local.contains(|char: char| char.is_ascii_alphanumeric()).then_some(nick)
+/// Returns the user's full name. Without the claims for it, returns a username that reads like a name and not like a nick.
+fn display_name(claims: &Claims, username: Option<&str>) -> Option<String> {
+    let parts: Vec<&str> =
+        ["given_name", "family_name"].iter().filter_map(|claim| claims.text(claim)).collect();
+    let is_name = |text: &&str| !text.contains('@') && (!text.is_ascii() || text.contains(' '));
+    (claims.text("name").map(str::to_owned))
+        .or_else(|| (!parts.is_empty()).then(|| parts.join(" ")))
+        .or_else(|| username.filter(is_name).map(str::to_owned))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::username_to_nick;
+    use serde_json::json;
+
+    use super::*;
 
     #[test]
-    fn usernames_are_converted_to_valid_nicks() {
-        for (username, nick) in [
-            ("ann", "ann"),
-            ("Ann.Smith@example.org", "Ann-Smith"),
-            ("ann smith", "ann-smith"),
-            ("4711", "_4711"),
-            ("jürgen", "j-rgen"),
-            ("a-very-long-name-that-goes-on", "a-very-long-name-tha"),
+    fn the_display_name_comes_from_the_best_claim() {
+        for (all, username, expected) in [
+            (json!({"name": "王伟", "given_name": "伟"}), "Zoë", Some("王伟")),
+            (json!({"given_name": "Zoë", "family_name": "Müller"}), "zm", Some("Zoë Müller")),
+            (json!({}), "Иван", Some("Иван")),
+            (json!({}), "ann.smith", None),
+            (json!({}), "jürgen@example.org", None),
         ] {
-            assert_eq!(username_to_nick(username, 20).as_deref(), Some(nick), "{username}");
-        }
-        for username in ["", "@example.org", "…"] {
-            assert_eq!(username_to_nick(username, 20), None, "{username}");
+            let claims = Claims { subject: "1".into(), all: all.as_object().unwrap().clone() };
+            assert_eq!(display_name(&claims, Some(username)).as_deref(), expected, "{all} {username}");
         }
     }
 }

@@ -223,6 +223,7 @@ impl Directory {
         let ended = self.accounts.numbers.ended.remove(&number).ok_or(Refusal::NoChange)?;
         self.accounts.numbers.ended_by_name.remove(ended.name.into(), number);
         self.preferences.remove(&PersonId::Account(number));
+        self.profiles.remove(number);
         Ok((None, EventKind::Noted))
     }
 }

@@ -271,13 +271,13 @@ impl Accounts {
             SignInProof::Device(token) => {
                 self.devices.signed_in_at_ms(&name, token).map(|_| name).ok_or(Refusal::SignInOutdated)
             }
-            SignInProof::Attested(person)
+            SignInProof::Attested(person) | SignInProof::AttestedWithProfile(person, _)
                 if person.name_source == NameSource::Link
                     && account.is_some_and(|account| account.kind == AccountKind::Identified) =>
             {
                 Ok(name)
             }
-            SignInProof::Attested(person) => {
+            SignInProof::Attested(person) | SignInProof::AttestedWithProfile(person, _) => {
                 self.resolve_identity_account(&person.identity, name, current_account)
             }
             SignInProof::Identity(identity) => self.resolve_identity_account(identity, name, current_account),
@@ -517,7 +517,7 @@ impl Directory {
     fn link_identity(&mut self, signed_in: &SignedIn, account: &str) -> OwnerChange {
         let identity = match &signed_in.proof {
             SignInProof::Identity(identity) => *identity,
-            SignInProof::Attested(person) => person.identity,
+            SignInProof::Attested(person) | SignInProof::AttestedWithProfile(person, _) => person.identity,
             SignInProof::PasswordSetAt(_) | SignInProof::Device(_) => return OwnerChange::Unchanged,
         };
         let owner = match self.account(account).map(|account| account.kind) {
@@ -534,8 +534,11 @@ impl Directory {
             let name = self.accounts.shared_name(account);
             self.accounts.identities.insert(identity, name);
         }
-        if let SignInProof::Attested(person) = &signed_in.proof {
+        if let Some(person) = signed_in.proof.attested_user() {
             self.record_provider_sign_in(account, person, owner);
+        }
+        if let SignInProof::AttestedWithProfile(person, profile) = &signed_in.proof {
+            self.record_provider_profile(account, profile, person.attestation.issued_at_s, owner);
         }
         owner
     }

@@ -157,6 +157,9 @@ impl Directory {
             DirectoryCommand::RealName { real_name } => {
                 self.set_real_name(self.requesting_user(proposal)?, real_name)
             }
+            DirectoryCommand::SetDisplayName { name } => {
+                self.set_display_name(self.requesting_user(proposal)?, name.as_deref())
+            }
             DirectoryCommand::UserModes { set, clear } => {
                 self.set_user_modes(self.requesting_user(proposal)?, *set, *clear)
             }

@@ -3,7 +3,7 @@
 //! - Presence: `users.rs`, `sessions.rs`, `away.rs`, `nodes.rs`, and the limits on detached sessions in
 //!   `detached_sessions.rs`.
 //! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `read_markers.rs`,
-//!   `preferences.rs`.
+//!   `preferences.rs`, `profiles.rs`.
 //! - Sign-in methods: `certificates.rs`, `devices.rs`, `account_links.rs`, and for identity providers
 //!   `attestations.rs`.
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
@@ -32,6 +32,7 @@ mod managed_accounts;
 mod memory_shortages;
 mod nodes;
 mod preferences;
+mod profiles;
 mod push;
 mod quit_causes;
 mod read_markers;
@@ -67,7 +68,7 @@ pub use self::{
 };
 use self::{
     away::AwaySessions, detached_sessions::DetachedSessions, memory_shortages::MemoryShortages,
-    preferences::Preferences,
+    preferences::Preferences, profiles::Profiles,
 };
 use crate::{
     channels::MAX_FORGOTTEN_USERS,
@@ -102,6 +103,7 @@ pub struct Directory {
     /// The away status of each session. Stored only once the feature level supports [`Feature::AwayStatus`].
     away: AwaySessions,
     preferences: Preferences,
+    profiles: Profiles,
     files: FileList,
     memory_shortages: MemoryShortages,
     pub(crate) replay_buffer: ReplayBuffer,
@@ -261,6 +263,7 @@ impl Directory {
             hidden_hosts: HiddenHosts::default(),
             away: AwaySessions::default(),
             preferences: Preferences::default(),
+            profiles: Profiles::default(),
             files: FileList::default(),
             memory_shortages: MemoryShortages::new(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),

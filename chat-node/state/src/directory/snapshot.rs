@@ -8,6 +8,7 @@ use crate::{
     directory::{
         Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
         detached_sessions::DetachedSessions, memory_shortages::MemoryShortages, preferences::Preferences,
+        profiles::Profiles,
     },
     event::Event,
     ids::{Index, Lineage, Position},
@@ -32,6 +33,7 @@ pub struct Snapshot {
     hidden_hosts: HiddenHosts,
     away: AwaySessions,
     preferences: Preferences,
+    profiles: Profiles,
     files: FileList,
     memory_shortages: MemoryShortages,
     replay_buffer: ReplayBuffer,
@@ -139,6 +141,9 @@ impl Snapshot {
         if self.level().supports(Feature::MemoryShortages) {
             encode_extension(&mut bytes, &self.memory_shortages);
         }
+        if self.level().supports(Feature::Profiles) {
+            encode_extension(&mut bytes, &self.profiles);
+        }
         bytes
     }
 }
@@ -155,6 +160,7 @@ impl Directory {
             hidden_hosts: self.hidden_hosts.clone(),
             away: self.away.clone(),
             preferences: self.preferences.clone(),
+            profiles: self.profiles.clone(),
             files: self.files.clone(),
             memory_shortages: self.memory_shortages.clone(),
             replay_buffer: self.replay_buffer.clone(),
@@ -191,6 +197,7 @@ impl Directory {
             decode_extension(level.supports(Feature::Provenance), &mut added)?;
         state.restore_quit_causes(&decode_extension(level.supports(Feature::QuitCauses), &mut added)?);
         let memory_shortages = decode_extension(level.supports(Feature::MemoryShortages), &mut added)?;
+        let profiles = decode_extension(level.supports(Feature::Profiles), &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));
@@ -220,6 +227,7 @@ impl Directory {
             hidden_hosts,
             away,
             preferences,
+            profiles,
             files,
             memory_shortages,
             replay_buffer,

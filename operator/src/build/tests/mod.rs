@@ -353,7 +353,8 @@ fn managed_accounts_secret_is_mounted_with_all_keys() {
         let room = crate::testing::room(json!({"mode": {"stateful": {}}, "chat": chat}));
         validate(&room, &Observed::default(), &defaults())
     };
-    let accounts = json!({"secretName": "people", "operators": ["ann"], "registration": "Closed"});
+    let accounts =
+        json!({"secretName": "people", "operators": ["ann", "zoe.mueller"], "registration": "Closed"});
     let channels = json!([{"name": "#news", "modes": "m"}, {"name": "#talk"}]);
     let built = built(&room(&json!({"accounts": accounts, "channels": channels})).unwrap());
     let written = &built["config"]["chat"]["channels"];
@@ -364,8 +365,7 @@ fn managed_accounts_secret_is_mounted_with_all_keys() {
     assert_eq!(volume["secret"]["secretName"], "people");
     assert!(volume["secret"].get("items").is_none(), "new accounts would not reach the pod");
     let directory = &mount["mountPath"];
-    let expected =
-        json!({"registration": false, "required": false, "directory": directory, "operators": ["ann"]});
+    let expected = json!({"registration": false, "required": false, "directory": directory, "operators": ["ann", "zoe-mueller"]});
     assert_eq!(built["config"]["accounts"], expected);
 
     for (chat, problem) in [
@@ -376,7 +376,7 @@ fn managed_accounts_secret_is_mounted_with_all_keys() {
             "ann must be an account that you manage",
         ),
         (
-            json!({"accounts": {"secretName": "people", "operators": ["9lives"]}}),
+            json!({"accounts": {"secretName": "people", "operators": ["nine lives"]}}),
             "is not a valid account name",
         ),
     ] {

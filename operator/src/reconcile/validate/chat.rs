@@ -2,6 +2,7 @@
 
 use api::names;
 use contract::{
+    account_names::configured_account,
     config::{self, ChatSettings},
     deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
     duration::{MAX_SECONDS, Span},
@@ -58,9 +59,13 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
     if let Some(Err(problem)) = history.max_bytes.as_deref().map(contract::history_size::parse) {
         errors.add("spec.chat.history.maxBytes", problem);
     }
+    let mut channels = channels.clone();
+    for name in channels.iter_mut().flat_map(|channel| &mut channel.operators) {
+        *name = configured_account(name);
+    }
     ChatSettings {
         motd,
-        channels: channels.clone(),
+        channels,
         keep_channels: keep_channels.unwrap_or(false),
         history: config::HistorySettings {
             max_age: errors.parse_bounded_duration(
@@ -144,7 +149,8 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -
         .chain(linked.map(|(name, _)| ("spec.chat.accounts.oidc.links", name)))
         .chain(channel_operators.map(|name| ("spec.chat.channels", name)));
     for (field, name) in account_names {
-        if !is_valid_nick(name) {
+        let account = if field.ends_with("links") { name.clone() } else { configured_account(name) };
+        if !is_valid_nick(&account) {
             errors.add(
                 field,
                 format!("{name:?} is not a valid account name: it must be a valid nick, such as ann"),
@@ -162,9 +168,9 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -
         registration: *registration == api::Registration::Open,
         required: *required,
         directory: secret_name.as_ref().map(|_| ACCOUNTS_DIRECTORY.into()),
-        guests: guests.clone(),
+        guests: guests.as_deref().map(configured_account),
         oidc: oidc.as_ref().map(|oidc| identity_provider(oidc, errors)),
-        operators: operators.clone(),
+        operators: operators.iter().map(|name| configured_account(name)).collect(),
         operator_rules: operator_rules.clone(),
         stay_signed_in: stay_signed_in.as_ref().map_or(config::DEFAULT_STAY_SIGNED_IN, |text| {
             errors.parse_duration("spec.chat.accounts.staySignedIn", text)

@@ -469,16 +469,21 @@ impl Room {
 }
 
 /// Verifies a token like a fake identity provider, which accepts any token of the form
-/// `<number>/<account>/<anything>`.
+/// `<number>/<username>[=<display name>]/<anything>`. A `+` stands for a space.
 fn verify_token(token: &str) -> Result<ProviderUser, String> {
     let (number, account) = token.split_once('/').ok_or("The token has expired")?;
     let account = account.split('/').next().filter(|name| !name.is_empty()).ok_or("The token has expired")?;
     let number = number.parse().map_err(|_| "The token has expired")?;
+    let names = account.replace('+', " ");
+    let (account, display_name) =
+        names.split_once('=').map_or((&*names, None), |(name, full)| (name, Some(full)));
     Ok(ProviderUser {
         subject: format!("{number}"),
         identities: vec![IdentityHash([number; 32])],
         former_identities: Vec::new(),
         account: Ok((account.to_owned(), NameSource::Username)),
+        display_name: display_name.map(str::to_owned),
+        email: None,
         attestation: Default::default(),
     })
 }

@@ -187,6 +187,7 @@ impl Clients {
             Action::Quit => self.send(device, "QUIT"),
             Action::LoseConnection => self.disconnect(device),
             Action::Nick(nick) => self.send(device, &format!("NICK {nick}")),
+            Action::SetDisplayName(name) => self.send(device, &format!("SETNAME {}", name.unwrap_or("*"))),
             Action::Register => {
                 // A rejected attempt must not replace the password that the test remembers for an existing
                 // account.

@@ -404,6 +404,13 @@ impl StepGenerator {
     }
 }
 
+/// Returns a step in which a client takes a nick as its display name, or removes that name. `turn` selects both.
+pub(crate) fn display_name_step(model: &Model, turn: usize) -> Option<Step> {
+    let connected = model.devices(|session| session.is_connected);
+    let device = *connected.get(turn % connected.len().max(1))?;
+    Some(Step::By(device, Action::SetDisplayName(NICKS.get(turn % (NICKS.len() + 1)).copied())))
+}
+
 /// Returns the connected client with the highest rank in the channel `name`.
 fn moderator(model: &Model, name: Name, connected: &[Device]) -> Device {
     let rank = |device: &&Device| {

@@ -24,7 +24,7 @@ use std::{
 };
 
 use self::{
-    generator::{Focus, StepGenerator},
+    generator::{Focus, StepGenerator, display_name_step},
     model::{JoinRestriction, Right},
     run::{Run, Setup, Violation},
     steps::Step,
@@ -37,6 +37,7 @@ const DEFAULT_SEEDS: Range<u64> = 10..14;
 /// this many.
 const MIN_SEEDS_FOR_COVERAGE: u64 = 44;
 const SCENES_PER_RUN: usize = 400;
+const SCENES_PER_DISPLAY_NAME: usize = 10;
 const SCENES_BEFORE_UPGRADE: usize = 80;
 
 #[test]
@@ -108,6 +109,9 @@ fn run_seed(run: &mut Run, seed: u64, most_presences: &mut usize) -> Result<(), 
         }
         if focus == Focus::ManyPresences && scene % 5 < 3 {
             take(run, choice.regular_user_steps(&run.model))?;
+        }
+        if scene.is_multiple_of(SCENES_PER_DISPLAY_NAME) {
+            take(run, display_name_step(&run.model, scene / SCENES_PER_DISPLAY_NAME).into_iter().collect())?;
         }
         take(run, choice.scene(&run.model))?;
     }

@@ -1,12 +1,12 @@
 //! Compares the effects of channel and user settings with the model: the lifetime of a channel, its absent
-//! members, restricted broadcasts and notification levels.
+//! members, restricted broadcasts, notification levels and display names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     clients::{contains_line, quote},
     run::{Run, Violation, require},
-    steps::{CHANNELS, Device, Name, Step, is_channel},
+    steps::{CHANNELS, Device, NICKS, Name, Step, is_channel},
 };
 
 impl Run {
@@ -19,6 +19,7 @@ impl Run {
         }
         connected.iter().try_for_each(|device| self.check_notification_levels(*device))?;
         let turn = self.steps.len();
+        self.check_display_name(connected[0], NICKS[turn % NICKS.len()])?;
         let actor = step.actor().filter(|device| connected.contains(device));
         let channel =
             step.target().filter(|name| is_channel(name)).unwrap_or(CHANNELS[turn % CHANNELS.len()]);
@@ -32,6 +33,18 @@ impl Run {
         require(listed == expected, "notification levels follow the account and end with it", || {
             format!("{device:?} expected {expected:?}, got {listed:?}")
         })
+    }
+
+    fn check_display_name(&mut self, device: Device, name: Name) -> Result<(), Violation> {
+        let reply = self.clients.ask(device, &format!("PROFILE {name}"));
+        let shown = reply.iter().find_map(|line| line.params_after("PROFILE", &[name])?.last().copied());
+        let expected =
+            self.model.account_named(name).and_then(|account| self.model.accounts[&account].display_name);
+        require(
+            shown == Some(expected.unwrap_or_default()),
+            "only its owner sets a display name, which ends with the account",
+            || format!("expected {expected:?}, got{}", quote(&reply)),
+        )
     }
 
     fn check_channel_info(&mut self, device: Device, name: Name) -> Result<(), Violation> {

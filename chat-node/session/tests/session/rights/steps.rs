@@ -85,6 +85,8 @@ pub(crate) enum Action {
     Quit,
     LoseConnection,
     Nick(Name),
+    /// Sets or removes the display name of the client's account. The name is a nick, which may be another user's.
+    SetDisplayName(Option<Name>),
     /// Registers the current nick as an account.
     Register,
     Identify(Name),

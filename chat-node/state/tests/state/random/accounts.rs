@@ -15,7 +15,7 @@ use chat_state::{
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
 /// Number of account actions that `run_account_step` supports.
-pub const ACTION_COUNT: u8 = 19;
+pub const ACTION_COUNT: u8 = 20;
 
 fn password(n: usize) -> PasswordKeys {
     let byte = n as u8;
@@ -90,6 +90,7 @@ impl Scenario {
                 account: NICKS[n].into(),
                 password: password(n),
             },
+            19 => DirectoryCommand::SetDisplayName { name: (n > 0).then(|| format!("Zoë {n}")) },
             11 => return self.run_account_cleanup_jobs(client),
             _ => return self.change_registration(client, kind, n),
         };

@@ -56,6 +56,8 @@ pub(crate) struct Model {
 #[derive(Default)]
 pub(crate) struct Account {
     pub(crate) name: Name,
+    /// No rule depends on the display name.
+    pub(crate) display_name: Option<Name>,
     /// The channels that the web client rejoins for this account.
     pub(crate) channels: BTreeSet<Name>,
     /// The channels joined before the upgrade, when the server did not track an account's channels.
@@ -155,6 +157,10 @@ impl Model {
             Action::Quit => self.quit(device),
             Action::LoseConnection => self.sessions.get_mut(&device)?.is_connected = false,
             Action::Nick(nick) => self.change_nick(presence, nick)?,
+            Action::SetDisplayName(name) => {
+                // A guest sets only its own real name.
+                self.accounts.entry(user).and_modify(|account| account.display_name = name);
+            }
             Action::Register => return self.register(presence),
             Action::Identify(name) | Action::Authenticate(name) => return self.sign_in(presence, name),
             Action::ChangePassword | Action::RemoveCertificate => {

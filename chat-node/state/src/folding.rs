@@ -10,7 +10,7 @@ use unicode_normalization::UnicodeNormalization;
 
 /// The version of the rules by which the terms of a word index were produced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum TermVersion {
+pub enum TermVersion {
     /// The rules of release 0.4: folds case and compatibility forms, and removes accents and IRC formatting.
     #[default]
     V1 = 1,
@@ -21,7 +21,7 @@ pub(super) enum TermVersion {
 
 impl TermVersion {
     /// Returns the latest version that all nodes of a room at this feature level can read.
-    pub(super) fn for_level(level: FeatureLevel) -> Self {
+    pub fn for_level(level: FeatureLevel) -> Self {
         if level.supports(Feature::SearchSpellings) { Self::V2 } else { Self::V1 }
     }
 }
@@ -34,7 +34,7 @@ const DIGIT_ZEROS: [u32; 19] = [
 ];
 
 /// Normalizes `text` by the rules of `version`, and overwrites `out` with the result.
-pub(super) fn normalize(text: &str, version: TermVersion, out: &mut String) {
+pub fn normalize(text: &str, version: TermVersion, out: &mut String) {
     out.clear();
     // Fast path for printable ASCII. Unlike `all`, `fold` has no early exit, so the compiler vectorizes it.
     if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {

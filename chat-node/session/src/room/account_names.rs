@@ -1,0 +1,57 @@
+//! Which account a typed name refers to, and which names are available for a derived nick.
+
+use std::borrow::Cow;
+
+use chat_protocol::{Folded, name::is_valid_nick};
+use chat_state::directory::Account;
+
+use crate::{display_names::shortened_display_name, nicks::derive_nick, room::RoomView, service::Service};
+
+impl RoomView {
+    pub(crate) fn max_nick_bytes(&self) -> usize {
+        usize::from(self.replicas.directory().settings().limits.nick_length)
+    }
+
+    /// Returns the account to which a user signs in with the name `typed`. A name that is not a nick, such as
+    /// `zoe.mueller`, stands for the nick that is derived from it.
+    pub(crate) fn account_for_sign_in<'a>(&self, typed: &'a str) -> Cow<'a, str> {
+        if is_valid_nick(typed, usize::MAX) {
+            return Cow::Borrowed(typed);
+        }
+        derive_nick(typed, self.max_nick_bytes()).map_or(Cow::Borrowed(typed), Cow::Owned)
+    }
+
+    /// Returns whether the configuration gives `name` operator rights, or assigns it to a user of the identity provider.
+    pub(crate) fn is_assigned_name(&self, name: &str) -> bool {
+        self.is_reserved_account_name(name)
+            || self.config.sign_in_rules.linked_accounts.contains(&Folded::new(name))
+    }
+
+    /// Returns whether a derived nick may become the name of a new account. The name must not belong to an account or a
+    /// service, and the configuration must not mention it.
+    pub(crate) fn is_available_for_derived_nick(&self, nick: &str) -> bool {
+        let has_managed_entry =
+            self.managed_entries.as_ref().is_some_and(|entries| entries.get(nick).is_some());
+        let is_configured = has_managed_entry || self.is_assigned_name(nick) || self.is_guest_account(nick);
+        self.replicas.directory().account(nick).is_none()
+            && Service::from_target(nick).is_none()
+            && !is_configured
+    }
+
+    /// Returns whether `account` has the nick that a managed entry such as `zoe.mueller` would get. The rights that the
+    /// configuration gives to that name are meant for the managed account.
+    pub(crate) fn blocks_managed_entry(&self, account: &Account) -> bool {
+        let entry = self.managed_entries.as_ref().and_then(|entries| entries.get(&account.name));
+        !account.is_managed() && entry.is_some_and(|entry| entry.derived_from.is_some())
+    }
+
+    /// Returns whether `name` is the display name of `account`, ignoring case.
+    pub(crate) fn has_display_name(&self, account: &Account, name: &str) -> bool {
+        let names = self
+            .replicas
+            .directory()
+            .display_name_of_account(&account.name)
+            .zip(shortened_display_name(name));
+        names.is_some_and(|(own, other)| own.to_lowercase() == other.to_lowercase())
+    }
+}

@@ -12,6 +12,7 @@ import { directName, pendingAccountName } from './accounts/direct-names.js';
 import { erasedTarget } from './history/erasure.js';
 import { HistoryLoader } from './history/history-loader.js';
 import { fold, isChannel, parseSource } from './irc.js';
+import { isNickDerivation } from './handshake.js';
 import { LabeledRequests } from './labeled-requests.js';
 import { namesText } from './line-reducers.js';
 import { LinkOpener } from './messages/link-opener.js';
@@ -22,6 +23,8 @@ import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js'
 import { MULTILINE, readLimits } from './messages/multiline.js';
 import { ownMessageId } from './outbox.js';
 import { PreferenceKeeper } from './settings/preferences.js';
+import { ProfileLoader } from './accounts/profile-loader.js';
+import { MANAGED_PASSWORD_HINT, hasManagedAccount } from './accounts/profiles.js';
 import { ReadSync } from './unread/read-sync.js';
 import { Redactions } from './messages/redactions.js';
 import { remembered } from './remembered.js';
@@ -42,7 +45,7 @@ const MAX_WHO_MEMBERS = 300;
 /** The WHOX fields to request: channel, host, nick, flags and account. */
 const WHO_FIELDS = '%chnfa';
 /** Results of a query that also have to be applied to the state. */
-const IDENTITY_CHANGES = new Set(['NICK', '900']);
+const IDENTITY_CHANGES = new Set(['NICK', 'SETNAME', '900']);
 
 /**
  * The address of a member, or its nick if others here have the same address. The addresses in an on-demand channel
@@ -63,6 +66,7 @@ export class ChatClient {
   #store;
   #connection;
   #sender;
+  #profiles;
   #reads;
   #replies;
   #channels;
@@ -118,6 +122,7 @@ export class ChatClient {
     this.#refresh = new ChannelRefresh(session);
     this.#members = new MemberLoader(session);
     this.account = new AccountActions(session);
+    this.#profiles = new ProfileLoader(session);
     this.lifetimes = new ChannelLifetimes(session);
     this.history = new HistoryLoader(session, this.#reads);
     this.messages = new MessageActions(session, this.#sender, redactions);
@@ -428,6 +433,7 @@ export class ChatClient {
   #showAccountForm(form) {
     if (!this.takesPasswords) return this.#showError(NO_PASSWORDS);
     if (form === 'password' && !this.hasAccount) return this.#showError('A guest has no password. Type /login to sign in.');
+    if (form === 'password' && hasManagedAccount(this.state)) return this.#showError(MANAGED_PASSWORD_HINT);
     if (form !== 'password' && this.hasAccount)
       return this.#showError(`You are signed in as ${this.state.account}. To use another account, leave the chat first.`);
     if (form === 'register' && !this.state.caps.has('draft/account-registration'))
@@ -489,6 +495,7 @@ export class ChatClient {
       }
       case 'registered':
         this.#handleRegistered(event.nick);
+        if (event.derivation) this.account.noteDerivedNick(event.derivation);
         return;
       case 'signInToken':
         this.#signInRevision += 1;
@@ -652,7 +659,7 @@ export class ChatClient {
   }
 
   #handleLine({ message, label, replay }) {
-    if (isTypingLabel(label)) return;
+    if (isTypingLabel(label) || (!this.#connection.online && isNickDerivation(message))) return;
     // That yesterday's session has ended is no news to somebody who has just opened the page.
     if (this.#reloaded && message.command === 'FAIL' && message.params[0] === 'RESUME') return;
     if (message.command === 'CHANNELS') return this.#handleChannelList(message);
@@ -774,6 +781,7 @@ export class ChatClient {
     this.#saveConversations();
     if (next.nick !== '') this.#store.updateSoon(remembered(next));
     this.#reads.noteState();
+    this.#profiles.noteState();
     this.#replies.noteState();
     this.#refresh.noteState();
     this.#members.noteState();

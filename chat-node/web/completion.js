@@ -6,14 +6,14 @@ import { COMMANDS } from './commands.js';
 /**
  * The completions of the word before the caret, best first, as `[{ text, caret }]` for the whole
  * field. `nicks` are in the order in which they are offered; `channels` are names. `broadcasts` are offered
- * after the nicks, and only after an at sign.
+ * after the nicks, and only after an at sign. `findByName(prefix)` returns further nicks, by display name.
  */
-export function completions(text, caret, { nicks, channels, broadcasts = [] }) {
+export function completions(text, caret, { nicks, channels, broadcasts = [], findByName = () => [] }) {
   const start = text.slice(0, caret).search(/\S+$/);
   if (start < 0) return [];
   const part = text.slice(start, caret);
   const after = text.slice(caret);
-  const words = candidates(part, start === 0, part.startsWith('@') ? [...nicks, ...broadcasts] : nicks, channels);
+  const words = candidates(part, start === 0, part.startsWith('@') ? [...nicks, ...broadcasts] : nicks, channels, findByName);
   return words.map((word) => {
     const opensForm = word.startsWith('/') && COMMANDS[word.slice(1)].opensForm;
     const before = text.slice(0, start) + word + (opensForm || after.startsWith(' ') ? '' : ' ');
@@ -21,7 +21,7 @@ export function completions(text, caret, { nicks, channels, broadcasts = [] }) {
   });
 }
 
-function candidates(part, atStart, nicks, channels) {
+function candidates(part, atStart, nicks, channels, findByName) {
   if (atStart && part.startsWith('/')) {
     return Object.keys(COMMANDS)
       .map((name) => `/${name}`)
@@ -30,6 +30,6 @@ function candidates(part, atStart, nicks, channels) {
   if (part.startsWith('#')) return channels.filter((name) => fold(name).startsWith(fold(part)));
   const mention = part.startsWith('@') ? '@' : '';
   const wanted = fold(part.slice(mention.length));
-  const matching = nicks.filter((nick) => fold(nick).startsWith(wanted));
+  const matching = [...new Set([...nicks.filter((nick) => fold(nick).startsWith(wanted)), ...findByName(wanted)])];
   return matching.map((nick) => (atStart ? `${mention}${nick}:` : `${mention}${nick}`));
 }

@@ -1,5 +1,8 @@
 // The dialogs: switcher between conversations, list of channels, topic, and moderation of a person.
 
+import { matchesName, nameLabel } from './accounts/display-names.js';
+import { nameNode } from './accounts/name-view.js';
+import { memberDisplayName, peerDisplayName } from './accounts/profiles.js';
 import { offlineMembers } from './channels/channel-info.js';
 import { canCreateKept } from './channels/channel-lifetimes.js';
 import { MemberSearch } from './channels/member-search.js';
@@ -131,7 +134,8 @@ export class Dialogs {
       this.#closeDrawers();
       this.#chat.openMember(nick);
     };
-    setText(byId('person-title'), `${nick} in ${name}`);
+    const displayName = memberDisplayName(state, state.buffers.get(state.active), nick);
+    setText(byId('person-title'), `${nameLabel(nick, displayName)} in ${name}`);
     byId('person-ranks').replaceChildren(
       choice('Write a message', write, 'primary'),
       ...(this.#chat.hasRank('o') ? [rank('o', 'Make operator', 'Take operator rank')] : []),
@@ -147,15 +151,17 @@ export class Dialogs {
     const open = conversationOrder(state).map((key) => ({
       key,
       name: key === '*' ? 'Server' : state.buffers.get(key).name,
+      displayName: peerDisplayName(state, state.buffers.get(key)),
       unread: state.buffers.get(key).unread,
       moreUnread: state.buffers.get(key).moreUnread,
     }));
     const buffer = state.buffers.get(state.active);
     const people = [...buffer.members.values(), ...offlineMembers(buffer).map((nick) => ({ nick }))]
       .filter(({ nick }) => nick !== state.nick && !state.buffers.has(fold(nick)))
-      .map(({ nick }) => ({ nick, name: nick, note: 'direct message' }));
+      .map(({ nick }) => ({ nick, name: nick, displayName: memberDisplayName(state, buffer, nick), note: 'direct message' }));
+    const positionIn = ({ name, displayName }) => (matchesName(query, name, displayName) ? 0 : fold(name).indexOf(filterText));
     const matches = [...open, ...people]
-      .map((choice) => ({ ...choice, position: fold(choice.name).indexOf(filterText) }))
+      .map((choice) => ({ ...choice, position: positionIn(choice) }))
       .filter((choice) => choice.position >= 0 && (filterText !== '' || choice.key))
       .sort((a, b) => (filterText === '' ? (b.unread > 0) - (a.unread > 0) : choiceRank(a) - choiceRank(b)));
     if (isChannel(query, state.support) && !state.buffers.has(filterText))
@@ -177,7 +183,7 @@ export class Dialogs {
           'aria-selected': String(index === this.#selectedIndex),
           onclick: () => this.#choose(choice),
         },
-        h('span', { class: 'option-name' }, choice.name),
+        h('span', { class: 'option-name' }, nameNode(choice.name, choice.displayName)),
         choice.unread > 0 ? h('span', { class: 'badge' }, unreadLabel(choice)) : null,
         choice.note ? h('span', { class: 'option-note' }, choice.note) : null,
       ),

@@ -148,7 +148,7 @@ function explainStandardReply(params) {
   const [command = '', code = '', ...context] = params;
   const description = context.length > 0 ? context.at(-1) : '';
   const subject = context.slice(0, -1).find((word) => /^[#&@+~%]/.test(word)) ?? '';
-  const name = command === '*' || command === 'REGISTER' ? '' : `${command}: `;
+  const name = command === '*' || command === 'REGISTER' || ['INVALID_NICK', 'ACCOUNT_LOCKED'].includes(code) ? '' : `${command}: `;
   const known =
     SETTINGS.has(command) && TEMPORARY.has(code)
       ? 'The server cannot store changes at the moment. Try again later.'

@@ -31,6 +31,7 @@ const CAPABILITIES = [
   'chatroom.dev/id',
   'chatroom.dev/members',
   'chatroom.dev/preferences',
+  'chatroom.dev/profiles',
   'chatroom.dev/resume',
   'chatroom.dev/sign-in',
 ];
@@ -51,6 +52,8 @@ export class Handshake {
   #pendingRequests = 0;
   #nick;
   #alternatesTried = 0;
+  /** Whether the server has derived the nick from a name that is not a nick. */
+  #isNickDerived = false;
   #stage = 'capabilities';
   #signedIn = false;
   caps = new Set();
@@ -92,7 +95,7 @@ export class Handshake {
    * Handles one received line and returns `{ send: [...], event }`. `event` is null or one of:
    *
    * - `{ type: 'resuming' }`
-   * - `{ type: 'registered', nick }`
+   * - `{ type: 'registered', nick, derivation }`: `derivation` is present if the user's name was not a nick
    * - `{ type: 'resumed', nick }`
    * - `{ type: 'tokenRejected' }`: the session is lost, and a new one is being registered
    * - `{ type: 'tryLater', text }`
@@ -114,7 +117,7 @@ export class Handshake {
       case '376':
       case '422':
         this.#stage = 'done';
-        return { send: [], event: { type: 'registered', nick: params[0] } };
+        return { send: [], event: { type: 'registered', nick: params[0], ...this.#derivation() } };
       case 'AUTHENTICATE':
         return { send: this.#authenticate(params[0]), event: null };
       case '900':
@@ -205,7 +208,24 @@ export class Handshake {
     return saslResponse(message);
   }
 
-  #handleFail([command, code], text) {
+  #derivation() {
+    const { nick: name, createsAccount = false, password } = this.#identity;
+    const isNews = this.#isNickDerived && (createsAccount || !password);
+    return isNews ? { derivation: { name, isNewAccount: createsAccount } } : {};
+  }
+
+  /** Continues with one of the nicks that the server has derived: for an existing account, or for a new user. */
+  #adoptDerivedNick([accountNick, availableNick]) {
+    const { password, createsAccount } = this.#identity;
+    this.#isNickDerived = true;
+    this.#nick = password && !createsAccount ? accountNick : availableNick;
+    return { send: createsAccount ? this.#register() : [{ command: 'NICK', params: [this.#nick] }], event: null };
+  }
+
+  #handleFail([command, code, ...context], text) {
+    if (code === 'INVALID_NICK') return this.#isNickDerived ? this.#tryAlternateNick(code, text) : this.#adoptDerivedNick(context);
+    // The first REGISTER was sent before the name was rejected.
+    if (code === 'NEED_NICK' && this.#isNickDerived) return noStep();
     if (code === 'ACCOUNT_REQUIRED' || command === 'REGISTER')
       return { send: [], event: { type: 'registrationRejected', code, text } };
     if (command !== 'RESUME' || this.#stage !== 'resume') return noStep();
@@ -231,6 +251,11 @@ export class Handshake {
     this.#nick = `${this.#nick}_`;
     return { send: [{ command: 'NICK', params: [this.#nick] }], event: null };
   }
+}
+
+/** Whether a line during the handshake only reports that the user's name is not a nick. */
+export function isNickDerivation({ command, params }) {
+  return command === 'FAIL' && ['INVALID_NICK', 'NEED_NICK'].includes(params[1]);
 }
 
 /** The OAUTHBEARER response for a token of the identity provider (RFC 7628). */

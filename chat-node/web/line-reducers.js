@@ -7,6 +7,7 @@ import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo, withDepartur
 import { withChannelKey } from './channels/channel-keys.js';
 import { AUDITORIUM_MODE, listedMembers, memberCount, reduceMemberCount } from './channels/on-demand-members.js';
 import { accountOf, directName, renameDirect } from './accounts/direct-names.js';
+import { reduceProfile, withSenderProfile } from './accounts/profiles.js';
 import { plainText } from './formatting.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, noMembers, withBuffer } from './conversations.js';
 import { reduceMessage, reduceRedaction } from './messages/message-reducers.js';
@@ -39,8 +40,9 @@ const IGNORED = new Set([
  * message that the line refers to, or 0; `origin` is the conversation where the user entered the
  * command that it answers, or empty; `silent` marks the response to a background request.
  */
-export function applyLine(state, event) {
+export function applyLine(previous, event) {
   const { message } = event;
+  const state = withSenderProfile(previous, message);
   const context = {
     ...event,
     params: message.params,
@@ -74,6 +76,7 @@ const REDUCERS = {
   CHANNELINFO: reduceChannelInfo,
   ABSENT: reduceAbsent,
   MEMBERCOUNT: reduceMemberCount,
+  PROFILE: reduceProfile,
 
   ACCOUNT(state, { from, params: [account] }) {
     const signIn = (member) => ({ ...member, account: readAccount(account) });
@@ -362,7 +365,7 @@ const REDUCERS = {
 /** The response to `/names`. For an on-demand channel, it lists the first page. */
 export function namesText(state, name) {
   const buffer = state.buffers.get(keyOf(name)) ?? noMembers();
-  const members = sortMembers(listedMembers(buffer, state.nick), state.support);
+  const members = sortMembers(listedMembers(buffer, state), state.support);
   const nicks = members.map((member) => statusPrefix(member, state.support) + member.nick);
   const rest = memberCount(buffer) - members.length;
   return `People in ${name} (${memberCount(buffer)}): ${nicks.join(' ')}${rest > 0 ? ` and ${rest} more` : ''}`;

@@ -292,8 +292,8 @@ byId('enter').addEventListener('submit', (event) => {
   event.preventDefault();
   const nick = byId('nick').value.trim();
   const channels = readChannels(byId('channels').value);
-  if (nick === '' || /\s/.test(nick)) {
-    showLogin({ field: 'nick', text: nick === '' ? 'Choose a nick first.' : 'A nick cannot contain spaces.' });
+  if (nick === '') {
+    showLogin({ field: 'nick', text: 'Choose a nick first.' });
     return;
   }
   try {

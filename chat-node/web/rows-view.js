@@ -1,5 +1,7 @@
 // Creates the elements of a row in the message log: message, event, day, divider or gap.
 
+import { nameLabel } from './accounts/display-names.js';
+import { nameNode } from './accounts/name-view.js';
 import { isHook } from './messages/authors.js';
 import { h, screenReaderText, icon, tint } from './dom.js';
 import { commentOf } from './attachments/file-links.js';
@@ -117,7 +119,7 @@ function buildMessage({ item, head }, actions) {
       { class: 'said' },
       head
         ? h('header', { class: 'byline' }, ...author(item, actions), messageLabel(item), timeOf(item.time))
-        : screenReaderText(`${item.from}: `),
+        : screenReaderText(`${nameLabel(item.from, item.displayName)}: `),
       ...content(item, actions),
     ),
     receipt(item),
@@ -170,8 +172,9 @@ function buildEvent({ item, time }) {
   return h('div', { class: 'row event' }, timeOf(time), h('p', {}, lead, h('bdi', {}, ...textNodes(words))));
 }
 
-function avatar({ from, bot }) {
-  return h('span', { class: `avatar ${tint(from)}`, 'aria-hidden': 'true' }, bot ? icon('bot') : initial(from));
+function avatar({ from, displayName, bot }) {
+  const sign = bot ? icon('bot') : initial(displayName || from);
+  return h('span', { class: `avatar ${tint(from)}`, 'aria-hidden': 'true' }, sign);
 }
 
 function author(item, actions) {
@@ -179,7 +182,8 @@ function author(item, actions) {
 }
 
 function nickButton(item, actions) {
-  if (item.self || isHook(item.from)) return h('span', { class: `nick ${tint(item.from)}`, dir: 'ltr' }, item.from);
+  const name = nameNode(item.from, item.displayName);
+  if (item.self || isHook(item.from)) return h('span', { class: `nick ${tint(item.from)}`, dir: 'ltr' }, name);
   const title = `Write to ${item.from}`;
   return h(
     'button',
@@ -190,7 +194,7 @@ function nickButton(item, actions) {
       title,
       onclick: () => actions.openDirect(item.from),
     },
-    item.from,
+    name,
   );
 }
 

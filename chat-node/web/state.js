@@ -7,6 +7,7 @@ import { withListedChannels, withoutPendingJoin } from './channels/account-chann
 import { withChannelKey } from './channels/channel-keys.js';
 import { withMembersOutdated, withMembersResponse } from './channels/on-demand-members.js';
 import { renameDirect } from './accounts/direct-names.js';
+import { SortedMap } from './sorted-map.js';
 import { withoutErased, withoutOutdated } from './history/erasure.js';
 import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './history/excerpt.js';
 import { applyLine } from './line-reducers.js';
@@ -38,6 +39,7 @@ export function initialState() {
     pendingRequests: new Set(),
     channelKeys: new Map(),
     preferences: noPreferences(),
+    profiles: new SortedMap(),
     excerpt: null,
     jump: null,
     search: null,

@@ -171,7 +171,8 @@ function continuesGroup(before, item) {
 function stamp(item, head) {
   const { kind, msgid, state, final, reason, text, time, versions, quote, reactions } = item;
   const related = quote || reactions ? JSON.stringify([quote, reactions]) : '';
-  return [kind, head, msgid, state, final, reason, text, time, versions, related, item.repliesToUser].join('\u0000');
+  const details = [related, item.repliesToUser, item.displayName];
+  return [kind, head, msgid, state, final, reason, text, time, versions, ...details].join('\u0000');
 }
 
 /** Describes changes of presence in one sentence. `text` names a few people, `full` everybody. */

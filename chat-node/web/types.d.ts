@@ -45,6 +45,8 @@ export interface Item {
   /** `nick!user@host` of the author. Set only on items received from the server. */
   source?: string;
   account?: string;
+  /** The display name of the author's account. */
+  displayName?: string;
   self?: boolean;
   /** Whether the author is a hook or a bot. */
   bot?: boolean;
@@ -86,7 +88,7 @@ export interface Reaction {
 }
 
 export type Quote =
-  | { status: 'shown'; from: string; text: string; isOwn: boolean }
+  | { status: 'shown'; from: string; displayName?: string; text: string; isOwn: boolean }
   | { status: 'deleted' | 'ignored' | 'unknown' };
 
 /** An item as the user sees it. A corrected message has the `key` and `time` of its first version. */
@@ -111,6 +113,8 @@ export interface Member {
   /** The mode letters of the member's ranks. */
   modes: string;
   account: string;
+  /** Empty until the server has reported it. */
+  host?: string;
   away: boolean;
   /** In an on-demand channel: whether the latest response to MEMBERS without a prefix listed the member. */
   isOnFirstPage?: boolean;
@@ -118,12 +122,19 @@ export interface Member {
   isSearchMatch?: boolean;
 }
 
+export interface Profile {
+  /** The display name, or an empty string. */
+  name: string;
+  /** `locked`, `managed` (reported only for the user's own account) or `*`. */
+  status: string;
+}
+
 /** What is known about a channel for which the server sends no presence. */
 export interface OnDemand {
   /** The number of members who are in the channel. */
   count: number;
   hasFirstPage: boolean;
-  /** The nick prefixes whose matches are cached, latest first. */
+  /** The name prefixes whose matches are cached, latest first. */
   searches: string[];
 }
 
@@ -160,7 +171,7 @@ export interface Buffer {
   countsFrom: number | null;
   catchingUp: boolean;
   marker: number | null;
-  typing: { nick: string; until: number; isPaused: boolean }[];
+  typing: { nick: string; displayName?: string; until: number; isPaused: boolean }[];
 }
 
 export interface Preferences {
@@ -225,6 +236,8 @@ export interface State {
   isScrolledBack: boolean;
   channelKeys: Map<string, string>;
   preferences: Preferences;
+  /** By account name in lower case. */
+  profiles: SortedMap<Profile>;
   excerpt: Excerpt | null;
   /** The message that the log should scroll to. Each jump creates a new object. */
   jump: { msgid: string } | null;

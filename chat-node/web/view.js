@@ -1,5 +1,7 @@
 // Draws everything around the message log: conversations, title, connection status.
 
+import { nameNode, setName } from './accounts/name-view.js';
+import { displayNameOf, isLocked, peerDisplayName } from './accounts/profiles.js';
 import { h, screenReaderText, icon, reconcile, setText } from './dom.js';
 import { plainText } from './formatting.js';
 import { conversationOrder, networkName } from './state.js';
@@ -38,12 +40,12 @@ export class View {
     const last = this.#drawnState;
     this.#drawnState = state;
     const buffer = state.buffers.get(state.active);
-    if (state.buffers !== last?.buffers || state.active !== last?.active || state.preferences !== last?.preferences) {
+    if (['buffers', 'active', 'preferences', 'profiles'].some((field) => state[field] !== last?.[field])) {
       this.#drawTabs(state);
       this.#drawTitle(state, buffer);
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
-    setText(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick);
+    setName(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick, displayNameOf(state, state.account));
     byId('open-sign-out').hidden = !this.#chat.hasAccount;
     if (state.status !== last?.status) this.#drawStatus(state.status);
   }
@@ -62,8 +64,10 @@ export class View {
       const current = key === state.active;
       const label = key === SERVER ? 'Server' : buffer.name;
       const muted = isMuted(state, key);
+      const displayName = peerDisplayName(state, buffer);
       const stamp = [
         label,
+        displayName,
         current,
         muted,
         unreadLabel(buffer),
@@ -71,13 +75,13 @@ export class View {
         buffer.joined,
         buffer.away !== '',
       ].join(' ');
-      wanted.push({ key, stamp, buffer, label, current, muted });
+      wanted.push({ key, stamp, buffer, label, displayName, current, muted });
     }
     const build = (entry) => (entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry));
     reconcile(byId('conversations'), this.#tabs, wanted, build, (tab, entry) => copyTab(build(entry), tab));
   }
 
-  #buildTab({ key, buffer, label, current, muted }) {
+  #buildTab({ key, buffer, label, displayName, current, muted }) {
     const { mentions, kind, joined, away } = buffer;
     const unread = muted ? mentions : buffer.unread;
     const count = muted ? unreadLabel({ unread }) : unreadLabel(buffer);
@@ -103,7 +107,7 @@ export class View {
           onclick: () => this.#actions.select(key),
         },
         h('span', { class: 'tab-sign', 'aria-hidden': 'true' }, tabSymbol(kind)),
-        h('span', { class: 'tab-label' }, kind === 'channel' ? label.replace(/^#/, '') : label),
+        h('span', { class: 'tab-label' }, kind === 'channel' ? label.replace(/^#/, '') : nameNode(label, displayName)),
         unread > 0 ? h('span', { class: 'badge', 'aria-hidden': 'true' }, count) : null,
         muted ? icon('muted') : null,
         muted ? screenReaderText(', muted') : null,
@@ -127,12 +131,14 @@ export class View {
 
   #drawTitle(state, buffer) {
     const server = buffer.kind === 'server';
-    setText(byId('talk-name'), server ? networkName(state) : buffer.name);
+    setName(byId('talk-name'), server ? networkName(state) : buffer.name, peerDisplayName(state, buffer));
     const topic = byId('topic');
     const text = plainText(buffer.topic);
-    topic.hidden = buffer.kind === 'direct' ? buffer.away === '' : server;
+    const away = buffer.away && `Away: ${plainText(buffer.away)}`;
+    const peerStatus = isLocked(state, buffer.name) ? 'This account is locked' : away;
+    topic.hidden = buffer.kind === 'direct' ? peerStatus === '' : server;
     topic.disabled = buffer.kind === 'direct';
-    setText(topic, buffer.kind === 'direct' ? `Away: ${plainText(buffer.away)}` : text || 'Set a topic');
+    setText(topic, buffer.kind === 'direct' ? peerStatus : text || 'Set a topic');
     topic.title = text;
     topic.setAttribute('aria-label', text ? `Topic: ${text}` : 'Set a topic');
     topic.classList.toggle('unset', text === '' && buffer.kind === 'channel');
@@ -184,7 +190,7 @@ function copyTab(changed, tab) {
   const [from, to] = [changed, tab].map((element) => element.querySelector('.tab-name'));
   tab.className = changed.className;
   to.ariaCurrent = from.ariaCurrent;
-  setText(to.children[1], from.children[1].textContent);
+  if (!to.children[1].isEqualNode(from.children[1])) to.children[1].replaceChildren(...from.children[1].childNodes);
   [...to.children].slice(2).forEach((badge) => badge.remove());
   to.append(...[...from.children].slice(2));
 }

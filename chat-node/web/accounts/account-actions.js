@@ -4,6 +4,7 @@
 import { explainError, NOT_ANSWERED } from '../error-texts.js';
 import { bearerMessage, saslResponse } from '../handshake.js';
 import { byteLength, fold } from '../irc.js';
+import { MAX_DISPLAY_NAME_CHARACTERS } from './display-names.js';
 
 /** @import { Line, Session } from '../types.js' */
 
@@ -39,18 +40,49 @@ export class AccountActions {
   }
 
   /**
-   * Registers an account. An account is named after its user's nick, so this changes the nick first if needed.
+   * Registers an account. An account is named after its user's nick, so this changes the nick first if needed. A name
+   * that is not a nick becomes the display name, and the server derives the nick from it.
    * @param {string} name
    * @param {string} password
    */
   async register(name, password) {
     const { state, query } = this.#session;
+    const rename = (/** @type {string} */ nick) => query({ command: 'NICK', params: [nick] }, ['NICK']);
+    let derivedNick = '';
     if (name !== state().nick) {
-      const renamed = await query({ command: 'NICK', params: [name] }, ['NICK']);
-      if (renamed?.command !== 'NICK') return describeFailure(renamed);
+      let renamed = await rename(name);
+      if (renamed?.command === 'FAIL' && renamed.params[1] === 'INVALID_NICK') derivedNick = renamed.params[3];
+      const needsDerivedNick = derivedNick !== '' && derivedNick !== state().nick;
+      if (needsDerivedNick) renamed = await rename(derivedNick);
+      if (renamed?.command !== 'NICK' && derivedNick !== state().nick) return describeFailure(renamed);
     }
     const response = await query({ command: 'REGISTER', params: ['*', '*', password] }, [RPL_LOGGEDIN]);
-    return response?.command === RPL_LOGGEDIN ? '' : describeFailure(response);
+    if (response?.command !== RPL_LOGGEDIN) return describeFailure(response);
+    if (derivedNick !== '') await this.noteDerivedNick({ name, isNewAccount: true });
+    return '';
+  }
+
+  /**
+   * Tells the user which nick the server has derived from `name`. A new account gets `name` as its display name.
+   * @param {{ name: string, isNewAccount: boolean }} derivation
+   */
+  async noteDerivedNick({ name, isNewAccount }) {
+    const { state, note } = this.#session;
+    note('info', `Your nick is ${state().nick}.${isNewAccount ? ' Use it to sign in.' : ''}`);
+    const problem = isNewAccount ? await this.setDisplayName(name) : '';
+    if (problem) note('error', `Your display name was not saved. ${problem}`);
+  }
+
+  /**
+   * Sets the display name of the user's account. An empty name removes it.
+   * @param {string} text
+   */
+  async setDisplayName(text) {
+    const name = text.normalize().replace(/\s+/g, ' ').trim();
+    if ([...name].length > MAX_DISPLAY_NAME_CHARACTERS) return `Use at most ${MAX_DISPLAY_NAME_CHARACTERS} characters.`;
+    // The server responds with ACK if the name is unchanged.
+    const response = await this.#session.query({ command: 'SETNAME', params: [name || '*'] }, ['SETNAME', 'ACK']);
+    return response && !explainError(response) ? '' : describeFailure(response);
   }
 
   /**

@@ -4,6 +4,8 @@ import { setText } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit, setError } from '../elements.js';
 import { NO_PASSWORDS } from '../error-texts.js';
 import { checkNewPassword } from './account-actions.js';
+import { DisplayNameForm } from './display-name-form.js';
+import { MANAGED_PASSWORD_HINT, hasManagedAccount } from './profiles.js';
 
 /** @import { ChatClient } from '../chat-client.js' */
 /** @typedef {keyof typeof FORMS} Form */
@@ -21,6 +23,7 @@ const FORMS = {
 export class AccountDialog {
   #chat;
   #joinWithNewAccount;
+  #displayName;
   #dialog = dialogById('account-dialog');
   #name = fieldById('account-name');
   #password = fieldById('account-password');
@@ -35,6 +38,8 @@ export class AccountDialog {
   constructor(chat, joinWithNewAccount) {
     this.#chat = chat;
     this.#joinWithNewAccount = joinWithNewAccount;
+    this.#displayName = new DisplayNameForm(chat);
+    for (const id of ['settings-managed', 'sign-out-managed']) setText(byId(id), MANAGED_PASSWORD_HINT);
     for (const button of document.querySelectorAll('[data-account-form]')) {
       button.addEventListener('click', () => {
         button.closest('dialog')?.close();
@@ -61,6 +66,8 @@ export class AccountDialog {
     byId('account-switch').hidden = !canSwitch || isOnLoginPage();
     byId('account-provider').hidden = !isLogin || byId('provider-button').hidden;
     byId('account-new').hidden = isLogin;
+    byId('account-name-hint').hidden = form !== 'register';
+    byId('account-forgotten').hidden = !isLogin;
     byId('account-form').hidden = !takesPasswords;
     this.#name.readOnly = form === 'password';
     this.#password.autocomplete = isLogin ? 'current-password' : 'new-password';
@@ -79,7 +86,10 @@ export class AccountDialog {
     const { hasAccount, state } = this.#chat;
     for (const id of ['guest-note', 'settings-sign-in']) byId(id).hidden = hasAccount;
     byId('settings-register').hidden = hasAccount || !state.caps.has('draft/account-registration');
-    byId('settings-password').hidden = !hasAccount;
+    const isManaged = hasManagedAccount(state);
+    for (const id of ['settings-password', 'sign-out-password']) byId(id).hidden = !hasAccount || isManaged;
+    for (const id of ['settings-managed', 'sign-out-managed']) byId(id).hidden = !isManaged;
+    this.#displayName.render();
     setText(byId('settings-account'), hasAccount ? `You are signed in as ${state.account}.` : 'You are a guest.');
   }
 
@@ -100,7 +110,7 @@ export class AccountDialog {
   async #submit() {
     const name = this.#name.value.trim();
     const password = this.#password.value;
-    if (!/^[^\s:]+$/.test(name)) return this.showError('Enter a nick without spaces or colons.', this.#name);
+    if (name === '') return this.showError('Enter a nick or your name.', this.#name);
     if (password === '') return this.showError('Enter a password.', this.#password);
     if (this.#form !== 'login') {
       const problem = checkNewPassword(password);

@@ -1,6 +1,8 @@
 // Dialogs for inviting users to a channel, entering a channel key, and creating a temporary channel when no
 // more channels can be kept.
 
+import { matchesName } from '../accounts/display-names.js';
+import { displayNameOf } from '../accounts/profiles.js';
 import { h, setText } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit, setStatus } from '../elements.js';
 import { fold } from '../irc.js';
@@ -108,8 +110,10 @@ export class EntryDialogs {
     const typed = value.split(NAME_SEPARATORS).at(-1) ?? '';
     const earlier = value.slice(0, value.length - typed.length);
     const chosen = new Set(readNames(earlier).map(fold));
-    const matches = this.#suggestions.filter((nick) => fold(nick).includes(fold(typed)) && !chosen.has(fold(nick)));
-    const options = matches.slice(0, MAX_SUGGESTIONS).map((nick) => h('option', { value: earlier + nick }));
+    const nameOf = (/** @type {string} */ nick) => displayNameOf(this.#chat.state, nick);
+    const isMatch = (/** @type {string} */ nick) => fold(nick).includes(fold(typed)) || matchesName(typed, nick, nameOf(nick));
+    const matches = this.#suggestions.filter((nick) => isMatch(nick) && !chosen.has(fold(nick))).slice(0, MAX_SUGGESTIONS);
+    const options = matches.map((nick) => h('option', { value: earlier + nick, label: nameOf(nick) || null }));
     byId('invite-people').replaceChildren(...options);
   }
 

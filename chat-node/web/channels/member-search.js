@@ -1,6 +1,7 @@
 // Searches the members of an on-demand channel while the user types a name. The matches are added to the channel's
 // buffer. Views filter the buffer by their current text, so a late response never shows matches of an earlier text.
 
+import { PROFILES_CAPABILITY } from '../accounts/profiles.js';
 import { fold } from '../irc.js';
 import { canRequestMembers, requestMembers } from './member-loader.js';
 
@@ -8,6 +9,8 @@ import { canRequestMembers, requestMembers } from './member-loader.js';
 
 const DEBOUNCE_MS = 200;
 const NICK_PREFIX = /^[\w[\]\\`^{|}-]{1,64}$/;
+/** Any text but the start of a channel name or a command. */
+const DISPLAY_NAME_PREFIX = /^[^#/\p{Cc}]\P{Cc}{0,63}$/u;
 
 /** The searches of one input field. At most one request is in flight, and only the latest search waits for it. */
 export class MemberSearch {
@@ -31,14 +34,15 @@ export class MemberSearch {
 
   /**
    * Cancels the previous search, and starts a new one. Returns false if the server is not asked, for example because
-   * the channel is live or `text` cannot start a nick.
+   * the channel is live or `text` cannot start a name.
    * @param {string} key The channel.
    * @param {string} text
    * @param {() => void} onDone Called when the search has finished or failed, unless it was cancelled.
    */
   start(key, text, onDone, { delayMs = DEBOUNCE_MS } = {}) {
     this.cancel();
-    if (!NICK_PREFIX.test(text) || !this.#searchableBuffer(key)) return false;
+    const pattern = this.#session.state().caps.has(PROFILES_CAPABILITY) ? DISPLAY_NAME_PREFIX : NICK_PREFIX;
+    if (!pattern.test(text) || !this.#searchableBuffer(key)) return false;
     const search = { key, prefix: fold(text), onDone, isDue: false };
     this.#latest = search;
     this.#timer = this.#session.setTimeout(() => {

@@ -1,6 +1,8 @@
 // The members of on-demand channels (`chatroom.dev/members`). The server sends no presence for a large channel or an
 // auditorium, so the buffer's `members` and `absent` only cache the responses to MEMBERS. Pure functions.
 
+import { matchesName } from '../accounts/display-names.js';
+import { displayNameOf, reduceProfile } from '../accounts/profiles.js';
 import { keyOf, withBuffer } from '../conversations.js';
 import { fold } from '../irc.js';
 import { newMember, readName } from '../members.js';
@@ -51,7 +53,8 @@ export function reduceMemberCount(state, { params: [name = '', total, delivery] 
  */
 export function withMembersResponse(state, { prefix, lines }) {
   const { params } = lines[lines.length - 1];
-  const next = reduceMemberCount(state, { params });
+  const profileLines = lines.filter(({ command }) => command === 'PROFILE');
+  const next = reduceMemberCount(profileLines.reduce(reduceProfile, state), { params });
   const matches = lines.filter(({ command }) => command === 'MEMBER').map((line) => readMember(line, state));
   return withBuffer(next, keyOf(params[0]), (/** @type {Buffer} */ buffer) => {
     if (!buffer.onDemand) return buffer;
@@ -63,7 +66,8 @@ export function withMembersResponse(state, { prefix, lines }) {
     const matchKeys = new Set(matches.map(({ nick }) => fold(nick)));
     const isComplete = !isFirstPage && matches.length < PAGE_SIZE;
     const hasLeft = (/** @type {string} */ key) => isComplete && key.startsWith(prefix) && !matchKeys.has(key);
-    const isSearched = (/** @type {string} */ key) => searches.some((search) => key.startsWith(search));
+    const isSearched = (/** @type {string} */ key, account = key) =>
+      searches.some((search) => matchesName(search, key, displayNameOf(next, account)));
 
     let members = buffer.members;
     let absent = buffer.absent.filter((_, key) => isSearched(key) && !hasLeft(key));
@@ -78,8 +82,8 @@ export function withMembersResponse(state, { prefix, lines }) {
       members = isOffline ? members.without(key) : members.with(key, { ...members.get(key), ...member, ...source });
       absent = isOffline ? absent.with(key, member.nick) : absent.without(key);
     }
-    members = members.filter(({ isOnFirstPage, isSearchMatch }, key) => {
-      const isCached = isOnFirstPage || (isSearchMatch && isSearched(key));
+    members = members.filter(({ isOnFirstPage, isSearchMatch, account }, key) => {
+      const isCached = isOnFirstPage || (isSearchMatch && isSearched(key, account));
       return key === ownKey || Boolean(isCached && !hasLeft(key));
     });
     return { ...buffer, onDemand, members, absent };
@@ -102,13 +106,13 @@ export function withMembersOutdated(state, isAffected) {
  * Returns the online members to list: all members of a live channel. For an on-demand channel, these are the cached
  * matches of `prefix`, or if `prefix` is empty, the first page, the user, and cached members who have since got a rank.
  * @param {Buffer} buffer
- * @param {string} ownNick
+ * @param {State} state
  * @param {string} prefix In lower case.
  */
-export function listedMembers({ members, onDemand }, ownNick, prefix = '') {
+export function listedMembers({ members, onDemand }, state, prefix = '') {
   if (!onDemand) return members;
-  if (prefix !== '') return members.filter((_, key) => key.startsWith(prefix));
-  return members.filter(({ isOnFirstPage, modes }, key) => isOnFirstPage || modes !== '' || key === fold(ownNick));
+  if (prefix !== '') return members.filter(({ nick, account }) => matchesName(prefix, nick, displayNameOf(state, account)));
+  return members.filter(({ isOnFirstPage, modes }, key) => isOnFirstPage || modes !== '' || key === fold(state.nick));
 }
 
 /**

@@ -1,5 +1,8 @@
 // Renders the user list of the open channel, and the search field that an on-demand channel has above it.
 
+import { matchesName } from '../accounts/display-names.js';
+import { nameNode } from '../accounts/name-view.js';
+import { displayNameOf, memberDisplayName } from '../accounts/profiles.js';
 import { h, reconcile, screenReaderText, setText, tint } from '../dom.js';
 import { byId, fieldById } from '../elements.js';
 import { fold, memberRanks } from '../irc.js';
@@ -58,7 +61,7 @@ export class PeopleView {
       this.#startSearch();
     }
     const hasBufferChanged = DRAWN_FIELDS.some((field) => buffer[field] !== before?.[field]);
-    if (hasBufferChanged || state.support !== last?.support) this.#draw(state);
+    if (hasBufferChanged || state.support !== last?.support || state.profiles !== last?.profiles) this.#draw(state);
   }
 
   get #prefix() {
@@ -113,7 +116,7 @@ export class PeopleView {
     /** @type {Rank[]} */
     const ranks = memberRanks(state.support);
     /** @type {Member[][]} */
-    const groups = groupByRank(listedMembers(buffer, state.nick, prefix), state.support);
+    const groups = groupByRank(listedMembers(buffer, state, prefix), state.support);
     const rows = [];
     let shownCount = 0;
     for (const [index, group] of groups.entries()) {
@@ -125,8 +128,9 @@ export class PeopleView {
       rows.push(headingRow(`rank ${index}`, buffer.onDemand ? name : `${name} · ${formatCount(group.length)}`));
       for (const { nick, away } of shown) {
         const isSelf = nick === state.nick;
-        const stamp = `${index} ${away} ${isSelf} ${tint(nick)}`;
-        rows.push({ key: `nick ${nick}`, stamp, build: () => this.#buildPerson({ nick, rank, away, isSelf }) });
+        const displayName = memberDisplayName(state, buffer, nick);
+        const stamp = `${index} ${away} ${isSelf} ${tint(nick)} ${displayName}`;
+        rows.push({ key: `nick ${nick}`, stamp, build: () => this.#buildPerson({ nick, displayName, rank, away, isSelf }) });
       }
     }
     const rest = prefix === '' ? memberCount(buffer) - shownCount : 0;
@@ -142,18 +146,18 @@ export class PeopleView {
   #offlineRows(state, prefix) {
     const buffer = openBuffer(state);
     if (buffer.onDemand && prefix === '') return [];
-    const names = offlineMembers(buffer).filter((name) => fold(name).startsWith(prefix));
+    const names = offlineMembers(buffer).filter((name) => matchesName(prefix, name, displayNameOf(state, name)));
     if (names.length === 0) return [];
     const rows = names.slice(0, MAX_PEOPLE_SHOWN).map((nick) => ({
       key: `offline ${nick}`,
-      stamp: '',
-      build: () => this.#buildPerson({ nick, isOffline: true }),
+      stamp: displayNameOf(state, nick),
+      build: () => this.#buildPerson({ nick, displayName: displayNameOf(state, nick), isOffline: true }),
     }));
     return [headingRow('offline', buffer.onDemand ? 'Offline' : `Offline · ${formatCount(names.length)}`), ...rows];
   }
 
-  /** @param {{ nick: string, rank?: Rank, away?: boolean, isSelf?: boolean, isOffline?: boolean }} person */
-  #buildPerson({ nick, rank, away, isSelf, isOffline }) {
+  /** @param {{ nick: string, displayName: string, rank?: Rank, away?: boolean, isSelf?: boolean, isOffline?: boolean }} person */
+  #buildPerson({ nick, displayName, rank, away, isSelf, isOffline }) {
     return h(
       'button',
       {
@@ -165,7 +169,7 @@ export class PeopleView {
         onclick: () => (isOffline ? this.#actions.openDirect(nick) : this.#actions.choosePerson(nick)),
       },
       h('span', { class: 'person-sign', 'aria-hidden': 'true' }, rank?.prefix ?? ''),
-      h('span', { class: `person-nick ${tint(nick)}` }, nick),
+      h('span', { class: `person-nick ${tint(nick)}` }, nameNode(nick, displayName)),
       isSelf ? h('span', { class: 'person-note' }, 'you') : null,
       away ? h('span', { class: 'person-note' }, 'away') : null,
       isOffline ? screenReaderText(', offline') : null,

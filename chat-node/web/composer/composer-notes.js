@@ -1,6 +1,7 @@
 // Renders the status lines around the message field: the message being replied to or corrected, who is
 // typing, and whether the text can be sent.
 
+import { nameLabel } from '../accounts/display-names.js';
 import { isBroadcastRestricted } from '../channels/channel-info.js';
 import { keyOf } from '../conversations.js';
 import { setText } from '../dom.js';
@@ -24,7 +25,7 @@ export class ComposerNotes {
   drawSubject(mode, item) {
     const titles = {
       '': '',
-      reply: `Replying to ${item?.from ?? 'an earlier message'}`,
+      reply: `Replying to ${nameLabel(item?.from ?? 'an earlier message', item?.displayName)}`,
       correction: 'Editing your message',
     };
     const text = mode === 'reply' ? (item?.text ?? '') : '';

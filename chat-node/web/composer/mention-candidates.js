@@ -1,12 +1,14 @@
 // Lists the names that the message field suggests and completes. Pure functions.
 
+import { matchesName } from '../accounts/display-names.js';
+import { memberDisplayName, peerDisplayName } from '../accounts/profiles.js';
 import { isBroadcastRestricted, offlineMembers } from '../channels/channel-info.js';
 import { fold } from '../irc.js';
 import { isHook } from '../messages/authors.js';
 import { isMessage } from '../messages/shown-items.js';
 
 /** @import { Buffer, State } from '../types.js' */
-/** @typedef {{ name: string, note: string, isBroadcast?: boolean }} Candidate */
+/** @typedef {{ name: string, displayName?: string, note: string, isBroadcast?: boolean }} Candidate */
 
 const MAX_RECENT_AUTHORS = 20;
 /** @type {Candidate[]} */
@@ -14,6 +16,15 @@ const BROADCASTS = [
   { name: 'here', note: 'members who are online', isBroadcast: true },
   { name: 'channel', note: 'all members', isBroadcast: true },
 ];
+
+/**
+ * Returns the text after the at sign if `text` ends with a mention, and otherwise undefined. Input methods for Chinese
+ * and Japanese write a full-width at sign, and no space before it.
+ * @param {string} text
+ */
+export function typedMention(text) {
+  return /(?:^|[\s(]|[^\p{ASCII}\p{Script=Latin}])[@＠]([^\s@＠]*)$/u.exec(text)?.[1];
+}
 
 /**
  * Returns whom the user can mention in the open conversation: recent authors first, then the other users who
@@ -25,30 +36,35 @@ const BROADCASTS = [
 export function mentionCandidates(state) {
   const buffer = state.buffers.get(state.active);
   if (!buffer || buffer.kind === 'server') return [];
-  if (buffer.kind === 'direct') return [{ name: buffer.name, note: '' }];
+  if (buffer.kind === 'direct') return [{ name: buffer.name, displayName: peerDisplayName(state, buffer), note: '' }];
   const others = [...buffer.members.without(fold(state.nick)).values()];
   const authors = recentAuthors(buffer, state.nick);
+  const candidate = (/** @type {string} */ name, note = '') => {
+    const displayName = memberDisplayName(state, buffer, name) || authors.get(fold(name))?.displayName;
+    return { name, displayName, note };
+  };
   const nicks = others.map(({ nick }) => nick).filter((nick) => !authors.has(fold(nick)));
   const offline = offlineMembers(buffer).filter((name) => !authors.has(fold(name)));
   const renamed = others.flatMap(({ nick, account }) =>
-    account && !buffer.members.has(fold(account)) ? [{ name: account, note: `online as ${nick}` }] : [],
+    account && !buffer.members.has(fold(account)) ? [candidate(account, `online as ${nick}`)] : [],
   );
   return [
-    ...[...authors.values(), ...nicks].map((name) => ({ name, note: '' })),
+    ...[...authors.values()].map(({ nick }) => candidate(nick)),
+    ...nicks.map((nick) => candidate(nick)),
     ...renamed,
-    ...offline.map((name) => ({ name, note: 'offline' })),
+    ...offline.map((name) => candidate(name, 'offline')),
     ...(isBroadcastRestricted(state) ? [] : BROADCASTS),
   ];
 }
 
 /**
- * Returns the nicks of the latest authors other than the user, by key. In a live channel, authors who have left are
+ * Returns the names of the latest authors other than the user, by key. In a live channel, authors who have left are
  * skipped.
  * @param {Buffer} buffer
  * @param {string} ownNick
  */
 function recentAuthors({ items, members, onDemand }, ownNick) {
-  /** @type {Map<string, string>} */
+  /** @type {Map<string, { nick: string, displayName?: string }>} */
   const authors = new Map();
   for (let index = items.length - 1; index >= 0 && authors.size < MAX_RECENT_AUTHORS; index -= 1) {
     const item = items[index];
@@ -56,19 +72,36 @@ function recentAuthors({ items, members, onDemand }, ownNick) {
     const key = fold(from);
     const mayBeMember = onDemand && isMessage(item) && !self && !ignored && !isHook(from);
     const nick = members.get(key)?.nick ?? (mayBeMember ? from : '');
-    if (nick !== '' && key !== fold(ownNick) && !authors.has(key)) authors.set(key, nick);
+    // A listed member may have taken the nick of an earlier author.
+    const displayName = members.has(key) ? '' : item.displayName;
+    if (nick !== '' && key !== fold(ownNick) && !authors.has(key)) authors.set(key, { nick, displayName });
   }
   return authors;
 }
 
 /**
- * Returns the words for Tab completion. `broadcasts` are completed only after an at sign.
+ * Returns the candidates whose nick or display name matches `prefix`. Matches of the nick come first, so that
+ * a display name cannot divert the mention of another user.
+ * @param {Candidate[]} candidates
+ * @param {string} prefix
+ */
+export function matchingCandidates(candidates, prefix) {
+  const matches = candidates.filter(({ name, displayName }) => matchesName(prefix, name, displayName));
+  const hasNickMatch = (/** @type {Candidate} */ { name }) => matchesName(prefix, name);
+  return [...matches.filter(hasNickMatch), ...matches.filter((match) => !hasNickMatch(match))];
+}
+
+/**
+ * Returns the words for Tab completion. `broadcasts` are completed only after an at sign. `findByName` returns the nicks
+ * of the users whose display name matches.
  * @param {State} state
  */
 export function completionCandidates(state) {
   const candidates = mentionCandidates(state);
+  const people = candidates.filter(({ isBroadcast }) => !isBroadcast);
   return {
-    nicks: candidates.filter(({ isBroadcast }) => !isBroadcast).map(({ name }) => name),
+    findByName: (/** @type {string} */ prefix) => matchingCandidates(people, prefix).map(({ name }) => name),
+    nicks: people.map(({ name }) => name),
     broadcasts: candidates.filter(({ isBroadcast }) => isBroadcast).map(({ name }) => name),
     channels: [...state.buffers.values()].filter(({ kind }) => kind === 'channel').map(({ name }) => name),
   };

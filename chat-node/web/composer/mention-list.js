@@ -1,10 +1,10 @@
-// The nick autocomplete list that opens when the user types “@” in the message field.
+// The autocomplete list of nicks and display names that opens when the user types “@” in the message field.
 
+import { nameNode } from '../accounts/name-view.js';
 import { MemberSearch } from '../channels/member-search.js';
 import { h, tint } from '../dom.js';
 import { byId } from '../elements.js';
-import { fold } from '../irc.js';
-import { mentionCandidates } from './mention-candidates.js';
+import { matchingCandidates, mentionCandidates, typedMention } from './mention-candidates.js';
 
 /** @import { Session } from '../types.js' */
 /** @import { Candidate } from './mention-candidates.js' */
@@ -76,8 +76,7 @@ export class MentionList {
   #suggest(selectedName) {
     const typed = this.#typedPrefix();
     const candidates = typed === undefined ? [] : mentionCandidates(this.#session.state());
-    const prefix = fold(typed ?? '');
-    this.#options = candidates.filter(({ name }) => fold(name).startsWith(prefix)).slice(0, MAX_OPTIONS);
+    this.#options = matchingCandidates(candidates, typed ?? '').slice(0, MAX_OPTIONS);
     const selected = this.#options.findIndex(({ name }) => name === selectedName);
     this.#selected = Math.max(selected, 0);
     this.#draw();
@@ -85,19 +84,20 @@ export class MentionList {
 
   /** Returns the text between the “@” and the caret, or undefined if the caret is not in a mention. */
   #typedPrefix() {
-    return /(?:^|[\s(])@(\S*)$/.exec(this.#field.value.slice(0, this.#field.selectionStart))?.[1];
+    return typedMention(this.#field.value.slice(0, this.#field.selectionStart));
   }
 
   /** @param {string} nick */
   #choose(nick) {
     const { value, selectionStart: caret } = this.#field;
-    const before = `${value.slice(0, caret - (this.#typedPrefix()?.length ?? 0))}${nick} `;
+    const typed = this.#typedPrefix();
+    const before = `${value.slice(0, typed === undefined ? caret : caret - typed.length - 1)}@${nick} `;
     this.close();
     this.#replace(before + value.slice(caret).replace(/^ /, ''), before.length);
   }
 
   #draw() {
-    const options = this.#options.map(({ name, note, isBroadcast }, at) =>
+    const options = this.#options.map(({ name, displayName, note, isBroadcast }, at) =>
       h(
         'li',
         {
@@ -107,7 +107,7 @@ export class MentionList {
           'aria-selected': String(at === this.#selected),
           onclick: () => this.#choose(name),
         },
-        h('span', { class: `option-name ${isBroadcast ? '' : tint(name)}` }, isBroadcast ? `@${name}` : name),
+        h('span', { class: `option-name ${isBroadcast ? '' : tint(name)}` }, isBroadcast ? `@${name}` : nameNode(name, displayName)),
         note === '' ? null : h('span', { class: 'option-note' }, note),
       ),
     );

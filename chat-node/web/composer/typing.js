@@ -1,5 +1,6 @@
 // Typing notifications (IRCv3 +typing): tracks who is typing, and sends the user's own typing state.
 
+import { nameLabel } from '../accounts/display-names.js';
 import { withBuffer } from '../conversations.js';
 import { fold } from '../irc.js';
 import { isService } from '../services.js';
@@ -20,14 +21,14 @@ const MAX_LISTED_NICKS = 3;
  * state.
  * @param {State} state
  * @param {string} key
- * @param {{ nick: string, value: string, now: number }} notification
+ * @param {{ nick: string, displayName?: string, value: string, now: number }} notification
  * @returns {State}
  */
-export function withTyping(state, key, { nick, value, now }) {
+export function withTyping(state, key, { nick, displayName, value, now }) {
   return withBuffer(state, key, (/** @type {Buffer} */ buffer) => {
     const others = buffer.typing.filter((each) => each.nick !== nick && each.until > now);
     if (value === 'active' || value === 'paused') {
-      const entry = { nick, until: now + EXPIRES_AFTER_MS[value], isPaused: value === 'paused' };
+      const entry = { nick, displayName, until: now + EXPIRES_AFTER_MS[value], isPaused: value === 'paused' };
       return { ...buffer, typing: [...others, entry] };
     }
     return others.length === buffer.typing.length ? buffer : { ...buffer, typing: others };
@@ -45,7 +46,7 @@ export function typingText({ kind, typing, members }, now) {
   const active = present.filter(({ isPaused }) => !isPaused);
   const named = active.length > 0 ? active : present;
   const [one, many] = active.length > 0 ? ['is typing…', 'are typing…'] : ['has paused typing', 'have paused typing'];
-  const nicks = named.map(({ nick }) => nick).sort();
+  const nicks = named.map(({ nick, displayName }) => nameLabel(nick, displayName)).sort();
   const until = Math.min(...named.map((each) => each.until));
   if (nicks.length <= 1) return { text: nicks.length === 0 ? '' : `${nicks[0]} ${one}`, until };
   const who =

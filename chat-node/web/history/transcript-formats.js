@@ -1,5 +1,6 @@
 // Formats a transcript as Markdown or JSON lines. Each function returns the file in chunks. Pure functions.
 
+import { nameLabel } from '../accounts/display-names.js';
 import { plainText } from '../formatting.js';
 import { groupByLink, listMarker, parseMessage, textWithoutSyntax } from '../markup/markup.js';
 import { countMessages } from './transcript-loader.js';
@@ -23,6 +24,7 @@ export function formatJsonLines({ conversation, messages }) {
       time: new Date(message.time).toISOString(),
       conversation,
       nick: message.from,
+      displayName: message.displayName || undefined,
       account: message.account || null,
       bot: Boolean(message.bot),
       kind: message.kind,
@@ -59,7 +61,7 @@ export function formatMarkdown({ conversation, from, to, messages, omitsReaction
  * @param {Shown} message
  * @param {Shown | undefined} parent The message that it replies to, if that is in the transcript.
  */
-function formatEntry({ time, from = '', account, bot, kind, text = '', versions, about, reactions = [] }, parent) {
+function formatEntry({ time, from = '', displayName, account, bot, kind, text = '', versions, about, reactions = [] }, parent) {
   const notes = [
     account && account !== from && `account ${account}`,
     bot && 'bot',
@@ -67,7 +69,8 @@ function formatEntry({ time, from = '', account, bot, kind, text = '', versions,
     versions && 'edited',
     about && `reply to ${parent ? `${parent.from} at ${formatTime(parent.time)}` : 'an earlier message'}`,
   ].filter(Boolean);
-  const byline = notes.length > 0 ? `${from} (${notes.join(', ')})` : from;
+  const author = nameLabel(from, displayName);
+  const byline = notes.length > 0 ? `${author} (${notes.join(', ')})` : author;
   const body = formatBody(parseMessage(text.replace(UNICODE_LINE_BREAKS, '\n'), from));
   const paragraphs = [`### ${formatTime(time)} · ${escapeText(byline)}`, body.map((line) => `> ${line}`).join('\n')];
   if (reactions.length > 0) {

@@ -1,5 +1,6 @@
 // Creates the parts of a message's row: its quote, its reactions, and the button that expands it.
 
+import { nameNode } from '../accounts/name-view.js';
 import { h, icon, tint } from '../dom.js';
 import { singleLinePreview } from '../markup/message-preview.js';
 import { isLong } from '../markup/message-text.js';
@@ -47,7 +48,11 @@ export function quoteButton({ quote, about = '' }, actions) {
   if (!quote) return null;
   const content =
     quote.status === 'shown'
-      ? [h('bdi', { class: `quote-nick ${tint(quote.from)}` }, quote.from), ' ', excerptOf(quote.text, quote.from)]
+      ? [
+          h('bdi', { class: `quote-nick ${tint(quote.from)}`, dir: 'ltr' }, nameNode(quote.from, quote.displayName)),
+          ' ',
+          excerptOf(quote.text, quote.from),
+        ]
       : [h('span', { class: 'quote-text missing' }, MISSING_QUOTES[quote.status])];
   const lead = [icon('reply'), h('span', { class: 'sr-only' }, 'In reply to: ')];
   if (quote.status === 'deleted' || quote.status === 'ignored')

@@ -4,6 +4,7 @@
 import { byteLength, isChannel, parseSource, statusTarget } from '../irc.js';
 import { findMentions } from '../notifications/mentions.js';
 import { isOwnMessage } from '../notifications/notification-rule.js';
+import { DISPLAY_NAME_TAG, displayNameOf } from '../accounts/profiles.js';
 import { matchingMasks } from './authors.js';
 
 /** @import { Item, Line, OutboxEntry, Outgoing, State } from '../types.js' */
@@ -47,6 +48,7 @@ export function lineItem(state, line, now) {
     account,
     self,
     ignored: !self && matchingMasks(state.preferences.silenced, { source, account }).length > 0,
+    ...(tags[DISPLAY_NAME_TAG] && { displayName: tags[DISPLAY_NAME_TAG] }),
     ...('bot' in tags && { bot: true }),
     ...(self && { state: 'acknowledged' }),
   };
@@ -58,13 +60,16 @@ export function lineItem(state, line, now) {
  * @param {State} state
  * @param {OutboxEntry} entry
  */
-export function outgoingItem({ nick, support }, { target, kind, reason = '', ...entry }) {
+export function outgoingItem(state, { target, kind, reason = '', ...entry }) {
+  const { nick, support } = state;
+  const displayName = displayNameOf(state, state.account);
   return {
     ...entry,
     key: `out:${entry.id}`,
     kind: { privmsg: 'message', react: 'reaction', unreact: 'reaction' }[kind] ?? kind,
     removes: kind === 'unreact',
     from: nick,
+    ...(displayName && { displayName }),
     self: true,
     to: statusTarget(target, support).prefix,
     reason,

@@ -22,10 +22,11 @@ import { isMessage, withoutRedacted } from './shown-items.js';
  */
 export function reduceMessage(state, { message, now, ownId, replay }) {
   const item = liveItem(state, message, now);
+  const { displayName } = item;
   const name = conversationName(state, message, item);
   const typing = message.command === 'TAGMSG' ? message.tags['+typing'] : 'done';
   const value = replay || item.self || item.ignored ? 'done' : typing;
-  let next = typing ? withTyping(state, keyOf(name), { nick: item.from ?? '', value, now }) : state;
+  let next = typing ? withTyping(state, keyOf(name), { nick: item.from ?? '', displayName, value, now }) : state;
   if (item.kind === 'unshown') return next;
   if (opensConversation(state, name, item)) next = ensureBuffer(next, name);
   const isStray = isMessage(item) && !isChannel(name, state.support) && !next.buffers.has(keyOf(name));

@@ -184,7 +184,7 @@ function parsePosition(msgid = '') {
  */
 function quoteOf(parent, isRedacted) {
   if (!parent) return { status: isRedacted ? 'deleted' : 'unknown' };
-  return parent.ignored
-    ? { status: 'ignored' }
-    : { status: 'shown', from: parent.from ?? '', text: parent.text ?? '', isOwn: Boolean(parent.self) };
+  if (parent.ignored) return { status: 'ignored' };
+  const { from = '', displayName, text = '', self } = parent;
+  return { status: 'shown', from, ...(displayName && { displayName }), text, isOwn: Boolean(self) };
 }

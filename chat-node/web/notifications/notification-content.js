@@ -1,5 +1,7 @@
 // Builds the content of a notification from a tab's message or from a push, with the same result. Pure functions.
 
+import { nameLabel } from '../accounts/display-names.js';
+import { DISPLAY_NAME_TAG } from '../accounts/profiles.js';
 import { defaultSupport, fold, isChannel, parseLine, parseSource, statusTarget } from '../irc.js';
 import { singleLinePreview } from '../markup/message-preview.js';
 import { actionText, INVITE_TAG, REPLACES_TAG } from '../messages/message-items.js';
@@ -30,6 +32,7 @@ const PUSH_SUPPORT = { ...defaultSupport(), STATUSMSG: '~&@%+' };
 export function describeMessage({ kind, name }, item) {
   const { from = '', text = '' } = item;
   const author = item.account || from;
+  const sender = nameLabel(from, item.displayName);
   const msgid = item.versions?.[0] || item.msgid || '';
   const time = item.addressing?.time ?? item.time;
   const isInChannel = kind === 'channel';
@@ -41,7 +44,7 @@ export function describeMessage({ kind, name }, item) {
     conversation,
     time,
     versionTime: time,
-    title: isInChannel ? `${from} in ${name}` : from,
+    title: isInChannel ? `${sender} in ${name}` : sender,
     body: singleLinePreview(item.kind === 'action' ? `${from} ${text}` : text, from),
     query: msgid && `?${new URLSearchParams([linkTarget, ['message', msgid]])}`,
     invitedChannel: item.channel,
@@ -64,6 +67,7 @@ export function describePush(payload) {
     text: action ?? text,
     from: parseSource(source).nick,
     account: tags.account,
+    displayName: tags[DISPLAY_NAME_TAG],
     msgid: tags[REPLACES_TAG] || tags.msgid,
     time: Date.parse(tags.time),
     channel: tags[INVITE_TAG],

@@ -1,6 +1,7 @@
 // The message search dialog. Results are kept when it closes, so that the user can open them one by one.
 
 import { withFileNames } from '../attachments/file-links.js';
+import { nameNode } from '../accounts/name-view.js';
 import { h, reconcile, setText, tint } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit } from '../elements.js';
 import { plainText } from '../formatting.js';
@@ -80,7 +81,7 @@ export class SearchDialog {
    * @param {Hit} hit
    * @param {string[]} terms
    */
-  #renderHit({ msgid, conversation, from = '', text = '', time }, terms) {
+  #renderHit({ msgid, conversation, from = '', displayName, text = '', time }, terms) {
     const onclick = () => {
       this.#dialog.close();
       this.#chat.showMessage(conversation, msgid);
@@ -90,7 +91,7 @@ export class SearchDialog {
     const byline = h(
       'span',
       { class: 'hit-byline' },
-      h('bdi', { class: `hit-nick ${tint(from)}` }, from),
+      h('bdi', { class: `hit-nick ${tint(from)}`, dir: 'ltr' }, nameNode(from, displayName)),
       ' ',
       h('bdi', { class: 'hit-place' }, conversation.startsWith('#') ? conversation : `with ${conversation}`),
       ' ',

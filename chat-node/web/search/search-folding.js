@@ -1,4 +1,4 @@
-// Folds text for highlighting search results. Follows the server's rules in `chat-node/history/src/search/folding.rs`.
+// Folds text for highlighting search results. Follows the server's rules in `chat-node/state/src/folding.rs`.
 
 /** Each replacement, with the characters that it replaces. */
 const EQUIVALENTS = [

@@ -78,8 +78,8 @@ class Page extends FakePage {
   }
 
   listed(prefix) {
-    const { nick, support } = this.chat.state;
-    const members = sortMembers(listedMembers(this.buffer('#c'), nick, prefix), support);
+    const { support } = this.chat.state;
+    const members = sortMembers(listedMembers(this.buffer('#c'), this.chat.state, prefix), support);
     return members.map((member) => statusPrefix(member, support) + member.nick);
   }
 

@@ -10,6 +10,7 @@ import * as attention from './attention.mjs';
 import * as calls from './calls.mjs';
 import * as closedRooms from './closed-rooms.mjs';
 import * as corrections from './corrections.mjs';
+import * as displayNames from './display-names.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
 import * as files from './files.mjs';
@@ -57,6 +58,7 @@ export const scenarios = [
   accounts,
   accountForms,
   renamedAccount,
+  displayNames,
   closedRooms.team,
   closedRooms.withGuests,
   keptChannels.desktop,

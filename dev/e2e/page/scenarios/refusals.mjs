@@ -15,14 +15,13 @@ export async function play(world) {
   await bert.fillDoor(CHANNEL);
   await doorSays(bert, 'The nick anna is taken. Choose another.');
   await world.picture(bert, 'nick-taken');
-  bert.nick = '9lives';
-  await bert.fillDoor(CHANNEL);
-  await doorSays(bert, 'is not a valid nick. Use letters, digits');
   bert.nick = 'bert';
   await bert.fillDoor(CHANNEL);
   await bert.online();
   await bert.isIn(CHANNEL);
 
+  await bert.say('/nick 9lives');
+  await bert.isTold('This is not a valid nick. Try _9lives');
   await bert.say('/kick anna');
   await bert.isTold(`Only operators of ${CHANNEL} may do that.`);
   await bert.enter('/nosuchcommand');

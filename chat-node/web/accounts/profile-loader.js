@@ -1,0 +1,75 @@
+// Requests the profiles that the page shows: of the user, of the peers of direct conversations, and of the members of
+// the open channel. Each profile is requested once per connection, because later changes arrive with other lines.
+
+import { SERVER } from '../conversations.js';
+import { fold } from '../irc.js';
+import { PROFILES_CAPABILITY, profileAccount } from './profiles.js';
+
+/** @import { Session, State } from '../types.js' */
+
+/** Maximum length of the list of accounts in one request. Account names are ASCII. */
+const MAX_LIST_BYTES = 400;
+
+export class ProfileLoader {
+  #session;
+  /** @type {Set<string>} */
+  #requested = new Set();
+  /** @type {State['profiles'] | null} The profiles from before this connection, which may be outdated. */
+  #earlier = null;
+  /** @type {unknown[]} The parts of the state from which the wanted accounts were last computed. */
+  #inputs = [];
+  #profileCount = 0;
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  /** Called after each change of the state. */
+  noteState() {
+    const state = this.#session.state();
+    const isAvailable = state.status.phase === 'online' && state.caps.has(PROFILES_CAPABILITY);
+    if (!isAvailable || state.profiles.size < this.#profileCount) {
+      this.#requested.clear();
+      this.#earlier = null;
+      this.#inputs = [];
+    }
+    this.#profileCount = state.profiles.size;
+    if (!isAvailable) return;
+    this.#earlier ??= state.profiles;
+    const open = state.buffers.get(state.active);
+    const inputs = [state.account, state.buffers.size, open?.name, open?.members, open?.absent];
+    if (inputs.every((input, index) => input === this.#inputs[index])) return;
+    this.#inputs = inputs;
+
+    const isCurrent = (/** @type {string} */ key) => state.profiles.get(key) !== this.#earlier?.get(key);
+    // Only the response to PROFILE says whether the user's own account is managed.
+    const keys = [fold(state.account), ...shownAccounts(state).map(fold).filter((key) => !isCurrent(key))];
+    this.#request([...new Set(keys)].filter((key) => key !== '' && !this.#requested.has(key)));
+  }
+
+  /** @param {string[]} keys */
+  #request(keys) {
+    /** @type {string[]} */
+    const lists = [];
+    for (const key of keys) {
+      this.#requested.add(key);
+      const last = lists.length - 1;
+      if (last >= 0 && lists[last].length + key.length < MAX_LIST_BYTES) lists[last] += `,${key}`;
+      else lists.push(key);
+    }
+    for (const list of lists) this.#session.request({ command: 'PROFILE', params: [list] }, SERVER);
+  }
+}
+
+/**
+ * Returns the other accounts that the page lists. For an on-demand channel, the response to MEMBERS has the profiles.
+ * @param {State} state
+ */
+function shownAccounts({ buffers, active }) {
+  const peers = [...buffers.values()].filter(({ kind }) => kind === 'direct').map(({ name }) => name);
+  const open = buffers.get(active);
+  if (!open || open.onDemand) return peers;
+  const present = [...open.members.values()].map((member) => profileAccount(open, member));
+  return [...peers, ...present, ...open.absent.values()];
+}

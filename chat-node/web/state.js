@@ -8,6 +8,7 @@ import { isUnlistedArchive, withArchive, withoutIdleArchives } from './channels/
 import { withChannelKey } from './channels/channel-keys.js';
 import { withMembersOutdated, withMembersResponse } from './channels/on-demand-members.js';
 import { renameDirect } from './accounts/direct-names.js';
+import { SortedMap } from './sorted-map.js';
 import { withoutErased, withoutOutdated } from './history/erasure.js';
 import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './history/excerpt.js';
 import { applyLine } from './line-reducers.js';
@@ -39,6 +40,7 @@ export function initialState() {
     pendingRequests: new Set(),
     channelKeys: new Map(),
     preferences: noPreferences(),
+    profiles: new SortedMap(),
     excerpt: null,
     jump: null,
     search: null,

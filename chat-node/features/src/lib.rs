@@ -201,6 +201,11 @@ features! {
     FileClaims = 7,
     /// A webhook notifies [only those whom its sender addressed](webhooks.md#mentions).
     HookAddressees = 7,
+    /// [Display names](accounts.md#display-names), and the record of the provider's username from which an account's
+    /// name [was derived](sso.md#how-accounts-are-created).
+    Profiles = 7,
+    /// Managed accounts whose [names are not nicks](accounts.md#names-that-are-not-nicks), such as `zoe.mueller`.
+    DerivedManagedNames = 7,
 }
 
 #[cfg(test)]

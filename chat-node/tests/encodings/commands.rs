@@ -6,7 +6,7 @@ use chat_features::FeatureLevel;
 use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
-AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction, Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey, UnusedFile,
+AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction, Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey, UnusedFile, ProviderProfile, UsernameHash,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -212,6 +212,7 @@ fn directory_commands() -> Vec<DirectoryCommand> {
         },
         DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Critical)),
         DirectoryCommand::ForgetChannelSettings { names: ["#lounge".to_owned()].into() },
+        DirectoryCommand::SetDisplayName { name: Some("Ann".into()) },
     ]
 }
 
@@ -259,7 +260,9 @@ fn add_identity_provider_samples(list: &mut SampleList) {
     list.add_variants("name-source", vec![NameSource::Username, NameSource::EmailAddress, NameSource::Link]);
     let aliases = vec![IdentityHash([6; 32])];
     let person = AttestedUser { identity, aliases, name_source: NameSource::EmailAddress, attestation };
-    list.add_value("attested-proof", &SignInProof::Attested(Box::new(person)));
+    list.add_value("attested-proof", &SignInProof::Attested(Box::new(person.clone())));
+    let profile = ProviderProfile { username: Some(UsernameHash([5; 16])), display_name: Some("Ann".into()) };
+    list.add_value("profile-proof", &SignInProof::AttestedWithProfile(Box::new(person), Box::new(profile)));
 }
 
 fn signed_in() -> SignedIn {

@@ -1,5 +1,6 @@
 // Formats a transcript as Markdown or JSON lines. Each function returns the file in chunks. Pure functions.
 
+import { nameLabel } from '../accounts/display-names.js';
 import { isHostedAt, linkAt, parseFileLink } from '../attachments/file-links.js';
 import { plainText, readFormatting } from '../formatting.js';
 import { groupByLink, listMarker, parseMessage, textWithoutSyntax } from '../markup/markup.js';
@@ -33,6 +34,7 @@ export function formatJsonLines({ conversation, messages }) {
       time: new Date(message.time).toISOString(),
       conversation,
       nick: message.from,
+      displayName: message.displayName || undefined,
       account: message.account || null,
       bot: Boolean(message.bot),
       kind: message.topic === undefined ? message.kind : 'topic',
@@ -90,7 +92,7 @@ function formatTopic(topic) {
  * @param {Shown | undefined} parent The message that it replies to, if that is in the transcript.
  * @param {string} fileHost
  */
-function formatEntry({ time, from = '', account, bot, kind, text = '', versions, about, reactions = [] }, parent, fileHost) {
+function formatEntry({ time, from = '', displayName, account, bot, kind, text = '', versions, about, reactions = [] }, parent, fileHost) {
   const notes = [
     account && account !== from && `account ${account}`,
     bot && 'bot',
@@ -98,7 +100,8 @@ function formatEntry({ time, from = '', account, bot, kind, text = '', versions,
     versions && 'edited',
     about && `reply to ${parent ? `${parent.from} at ${formatTime(parent.time)}` : 'an earlier message'}`,
   ].filter(Boolean);
-  const byline = notes.length > 0 ? `${from} (${notes.join(', ')})` : from;
+  const author = nameLabel(from, displayName);
+  const byline = notes.length > 0 ? `${author} (${notes.join(', ')})` : author;
   const body = formatBody(parseMessage(text.replace(UNICODE_LINE_BREAKS, '\n'), from), fileHost);
   const paragraphs = [`### ${formatTime(time)} · ${escapeText(byline)}`, body.map((line) => `> ${line}`).join('\n')];
   if (reactions.length > 0) {

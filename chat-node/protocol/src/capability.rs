@@ -82,6 +82,8 @@ capabilities! {
     SojuWebPush = "soju.im/webpush",
     /// The client requests the members of large channels and auditoriums on demand, instead of receiving their presence.
     Members = "chatroom.dev/members",
+    /// Announces the `UNREAD` command, which reports the unread counts of all conversations at once.
+    Unread = "chatroom.dev/unread",
 }
 
 impl Capability {

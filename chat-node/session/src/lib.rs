@@ -67,10 +67,14 @@ mod worker;
 pub use background_jobs::{BackgroundJobs, DeletionRules, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
-pub use commands::invite::INVITE_TAG;
 pub use connection::job_owner::JobOwner;
 pub use files::{FileCommandError, FileCommandResult};
-pub use history::jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult};
+pub use history::{
+    INVITE_TAG,
+    jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
+    unread_count::UnreadSource,
+    unread_job::{UnreadJob, UnreadJobResult},
+};
 pub use hooks::{HookPost, HookResult};
 pub use log::{
     consistent_cut::{InconsistentSnapshot, find_consistent_cut},

@@ -20,7 +20,7 @@ mod fanout;
 pub(crate) mod mentions;
 mod payload;
 mod queue;
-mod rule;
+pub(crate) mod rule;
 pub(crate) mod stats;
 #[cfg(test)]
 mod testing;

@@ -1,4 +1,4 @@
-//! Thread pools that read and search stored history, so that workers never block on the disk or the store.
+//! Thread pools that read, search and count stored history, so that workers never block on the disk or the store.
 
 use std::{
     io,
@@ -8,10 +8,16 @@ use std::{
 };
 
 use chat_history::{HistoryError, SegmentStore};
-use chat_session::{HistoryJob, SearchJob};
-use chat_state::channels::history::{Matches, Search};
+use chat_session::{HistoryJob, SearchJob, UnreadJob, UnreadJobResult, UnreadSource};
+use chat_state::{
+    channels::history::{Matches, Query, Record, Search},
+    command::{Message, Target},
+};
 
-use crate::worker::{fair_pool::FairPool, password_hasher::ReplyTo, pool::WorkerCommand};
+use crate::{
+    push::rule::mentions_absent_user,
+    worker::{fair_pool::FairPool, password_hasher::ReplyTo, pool::WorkerCommand},
+};
 
 /// Number of threads that read history. The threads mostly wait for I/O.
 const READER_THREADS: usize = 4;
@@ -28,6 +34,13 @@ const SEARCH_NICENESS: i32 = 10;
 /// Time after which a search stops if it has at least one result. The client can then request more results.
 const SEARCH_SOFT_TIMEOUT: Duration = Duration::from_millis(150);
 
+/// Number of threads that count unread messages. They are separate, because clients wait for the counts while they
+/// load the open conversation.
+const UNREAD_THREADS: usize = 2;
+/// Time after which a count stops and reports what it has found. The client can then request the rest.
+const UNREAD_SOFT_TIMEOUT: Duration = Duration::from_secs(1);
+
+const UNREAD_QUEUE_TEXT: &str = "Too many clients are waiting for their unread counts. Try again later";
 const SEARCH_TIMEOUT_TEXT: &str =
     "The search took too long: add a word or a conversation, or try again later";
 const SEARCH_QUEUE_TEXT: &str = "Too many searches are waiting: this server runs two at a time, and one for each address. Try again later";
@@ -43,6 +56,7 @@ const DAMAGED_TEXT: &str = "A part of these messages is damaged; the log of the 
 pub(crate) struct HistoryReader {
     pages: Queue<HistoryJob>,
     searches: Queue<SearchJob>,
+    unread_counts: Queue<UnreadJob>,
 }
 
 type Queue<Job> = Arc<FairPool<(Job, Instant, ReplyTo)>>;
@@ -64,11 +78,18 @@ impl HistoryReader {
                 WorkerCommand::Searched(job.run(|found| search(store, found, queued).map_err(str::to_owned)))
             },
         )?;
-        Ok(Self { pages, searches })
+        let unread_counts = spawn_pool(("unread", UNREAD_THREADS, 0), store, |store, job, queued| {
+            WorkerCommand::UnreadCounted(count_unread(store, job, queued))
+        })?;
+        Ok(Self { pages, searches, unread_counts })
     }
 
     pub(crate) fn read(&self, job: HistoryJob, reply_to: &ReplyTo) {
         self.pages.submit(job.owner.clone(), (job, Instant::now(), reply_to.clone()));
+    }
+
+    pub(crate) fn count_unread(&self, job: UnreadJob, reply_to: &ReplyTo) {
+        self.unread_counts.submit(job.owner.clone(), (job, Instant::now(), reply_to.clone()));
     }
 
     pub(crate) fn search(&self, job: SearchJob, reply_to: &ReplyTo) {
@@ -106,6 +127,36 @@ fn search(store: &SegmentStore, search: &Search, queued: Instant) -> Result<Matc
         Err(SEARCH_TIMEOUT_TEXT)
     } else {
         Ok(matches)
+    }
+}
+
+fn count_unread(store: &SegmentStore, job: UnreadJob, queued: Instant) -> UnreadJobResult {
+    if queued.elapsed() >= JOB_TIMEOUT {
+        return job.reject(UNREAD_QUEUE_TEXT);
+    }
+    job.run(&StoredMessages { store, started_at: Instant::now() })
+}
+
+/// The messages that one count of unread messages examines.
+struct StoredMessages<'a> {
+    store: &'a SegmentStore,
+    started_at: Instant,
+}
+
+impl UnreadSource for StoredMessages<'_> {
+    fn read(&self, query: &Query) -> Option<Vec<Record>> {
+        self.store
+            .execute_query(query)
+            .inspect_err(|error| tracing::debug!(%error, "cannot read history"))
+            .ok()
+    }
+
+    fn is_mention(&self, target: &Target, message: &Message, folded_names: &[String]) -> bool {
+        mentions_absent_user(target, message, folded_names)
+    }
+
+    fn has_timed_out(&self) -> bool {
+        self.started_at.elapsed() >= UNREAD_SOFT_TIMEOUT
     }
 }
 

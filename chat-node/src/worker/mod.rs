@@ -366,6 +366,7 @@ impl WorkerThread {
                 WorkerCommand::PasswordHashed(hashed) => self.core.on_password_hashed(hashed, now),
                 WorkerCommand::HistoryRead(read) => self.core.complete_history_read(read, now),
                 WorkerCommand::Searched(searched) => self.core.complete_search(searched, now),
+                WorkerCommand::UnreadCounted(counts) => self.core.complete_unread_count(counts, now),
                 WorkerCommand::MemoryPressure(pressure) => {
                     self.core.set_memory_pressure(pressure);
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
@@ -416,6 +417,9 @@ impl WorkerThread {
         }
         for job in self.core.take_search_jobs() {
             self.setup.history_reader.search(job, &self.inbox.reply_to);
+        }
+        for job in self.core.take_unread_jobs() {
+            self.setup.history_reader.count_unread(job, &self.inbox.reply_to);
         }
         for (shard, request) in self.core.take_requests() {
             self.latency.on_sent(shard, &request, self.iteration_started_at);

@@ -71,6 +71,7 @@ pub(crate) enum WorkerCommand {
     /// Delivers the result of a client's history query.
     HistoryRead(chat_session::HistoryJobResult),
     Searched(chat_session::SearchJobResult),
+    UnreadCounted(chat_session::UnreadJobResult),
     MemoryPressure(chat_session::MemoryPressure),
     /// Posts the message of an incoming webhook.
     PostHookMessage(HookRequest),

@@ -125,6 +125,7 @@ fn capability_defining_replies(command: &str) -> Option<Capability> {
         "REGISTER" => Some(Capability::AccountRegistration),
         "SEARCH" => Some(Capability::Search),
         "SETNAME" => Some(Capability::SetName),
+        "UNREAD" => Some(Capability::Unread),
         _ => None,
     }
 }

@@ -57,20 +57,24 @@ pub(super) fn announce_account_to_shard(cx: &mut CommandContext<'_>, shard: Shar
 ///
 /// In a full room, an account can still return to the existing channels in its list, to read them.
 pub(super) fn check_memory_for_join(cx: &mut CommandContext<'_>, channel: &str) -> bool {
-    let room = cx.room;
-    if room.room_full_reason().is_none() {
-        return true;
+    if cx.room.room_full_reason().is_none() {
+        true
+    } else if is_rejoin(cx, channel) {
+        cx.check_writable_unless_critical("JOIN")
+    } else {
+        cx.check_writable("JOIN")
     }
+}
+
+/// Returns whether `channel` exists and is in the channel list of the user's account.
+pub(super) fn is_rejoin(cx: &CommandContext<'_>, channel: &str) -> bool {
+    let room = cx.room;
     let shard = room.replicas.shard_of(channel);
     let is_listed = room.account_for_shard(shard, cx.identity.user).is_some_and(|account| {
         let mut names = room.replicas.shard(shard).channels_of_account(account.number);
         names.any(|name| casemap::eq_ignore_case(name, channel))
     });
-    if is_listed && room.replicas.find_channel(channel).is_some() {
-        cx.check_writable_unless_critical("JOIN")
-    } else {
-        cx.check_writable("JOIN")
-    }
+    is_listed && room.replicas.find_channel(channel).is_some()
 }
 
 /// Removes `channel` from the channels that are remembered for the user's account. Used when the user is

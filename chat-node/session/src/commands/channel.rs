@@ -1,6 +1,6 @@
 //! The channel commands JOIN, PART and TOPIC.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use chat_features::Feature;
 use chat_protocol::{Capability, Line, casemap, name, numeric};
@@ -15,7 +15,7 @@ use crate::{
     clients::context::CommandContext,
     commands::{
         account_channels::{
-            announce_account_to_shard, check_memory_for_join, prepare_account_join,
+            announce_account_to_shard, check_memory_for_join, is_rejoin, prepare_account_join,
             remove_from_account_channels,
         },
         channel_info::send_channel_info,
@@ -33,6 +33,9 @@ use crate::{
 
 /// Tag of a JOIN that says whether a newly created channel is kept (`yes`) or temporary (`no`).
 const KEEP_TAG: &str = "chatroom.dev/keep";
+
+/// Tag of a JOIN whose channels may be joined in any order.
+const UNORDERED_TAG: &str = "chatroom.dev/unordered";
 
 pub(crate) fn handle_join(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineOutcome {
     let names = line.params.get_or_empty(0);
@@ -68,12 +71,13 @@ pub(crate) fn handle_join(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineO
     if !cx.admit_join(lists) {
         return LineOutcome::Wait;
     }
+    let is_unordered = line.tags.get(UNORDERED_TAG).is_some();
     let mut targets = JoinTargets::new();
     for name in names {
         let key =
             keys.iter().find(|(of, key)| *of == name && !key.is_empty()).map(|(_, key)| (*key).to_owned());
         if valid(name) {
-            targets.push_back(JoinTarget { name: name.to_owned(), key, keep });
+            targets.push_back(JoinTarget { name: name.to_owned(), key, keep, is_unordered });
         } else {
             cx.send_numeric(numeric::ERR_BADCHANMASK, &[name]);
         }
@@ -97,24 +101,32 @@ fn expected_list(cx: &CommandContext<'_>, name: &str) -> Option<ExpectedList> {
 /// Submits a join of the first channel in `targets` to the log. The next channel is joined once that join
 /// completes.
 ///
-/// Channels are joined one at a time because clients open their windows in the order of the replies.
+/// Channels are joined one at a time because clients open their windows in the order of the replies. If
+/// the client waives the order, the joins of its account's existing channels are submitted together.
 ///
 /// Returns the number of channels that were rejected immediately, without writing to the log.
 pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTargets) -> usize {
     let Some(user) = cx.room.replicas.directory().user(cx.identity.user) else {
         return targets.len();
     };
-    let (prefix, real_name) = (Arc::clone(&user.prefix), user.real_name.to_string());
     let limit = usize::from(cx.room.replicas.directory().settings().limits.channels_per_user);
-    let is_full = cx.room.replicas.channels_of(cx.identity.user).count() >= limit;
-    if is_full {
-        for JoinTarget { name, .. } in &targets {
-            cx.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
-        }
-        return targets.len();
-    }
+    let pending = cx.connection().commands.pending.iter();
+    let pending_joins = pending.filter(|pending| matches!(pending.kind, PendingKind::Join { .. })).count();
+    let mut channel_count = cx.room.replicas.channels_of(cx.identity.user).count() + pending_joins;
     let mut rejected_count = 0;
-    while let Some(JoinTarget { name, key, keep }) = targets.pop_front() {
+    while let Some(JoinTarget { name, key, keep, is_unordered }) = targets.pop_front() {
+        let is_full = channel_count >= limit;
+        let is_concurrent = is_unordered && is_rejoin(cx, &name);
+        let channel = cx.room.replicas.find_channel(&name);
+        // Another session of the user may have joined the channel.
+        let is_member = channel.is_some_and(|channel| channel.member(cx.identity.user).is_some());
+        if is_full || (is_member && is_concurrent) {
+            if !is_member {
+                cx.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[&name]);
+            }
+            rejected_count += 1;
+            continue;
+        }
         if !check_memory_for_join(cx, &name) {
             rejected_count += 1;
             continue;
@@ -135,6 +147,7 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
             continue;
         }
         let shard = cx.room.replicas.shard_of(&name);
+        let (prefix, real_name) = (Arc::clone(&user.prefix), user.real_name.to_string());
         let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
         let directory = cx.room.replicas.directory();
         let address = directory.hidden_address(cx.identity.user);
@@ -156,9 +169,9 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
             None => command,
         };
         let command = cx.room.with_operator_privileges(cx.identity, command);
-        let kind = PendingKind::Join { name, rest: targets };
-        cx.propose(shard, Command::Channel(command), kind);
-        break;
+        let rest = if is_concurrent { JoinTargets::new() } else { mem::take(&mut targets) };
+        cx.propose(shard, Command::Channel(command), PendingKind::Join { name, rest });
+        channel_count += 1;
     }
     rejected_count
 }

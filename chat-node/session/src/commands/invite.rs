@@ -11,6 +11,7 @@ use crate::{
         params::{check_member_or_server_operator, require_channel, require_user},
     },
     connection::pending_commands::PendingKind,
+    history::INVITE_TAG,
     rate_limits::storage_quota::StoredItem,
     room::{addressees::Addressee, replicas::ChannelRef},
     types::LineOutcome,
@@ -19,9 +20,6 @@ use crate::{
 /// The first tag of a NOTICE that is the stored copy of a delivered INVITE. Its value is the msgid of the
 /// INVITE. Clients cannot set this tag, because it is not a client-only tag.
 pub(crate) const INVITE_MSGID_TAG: &str = "chatroom.dev/invite-msgid";
-
-/// Message tag on the NOTICE as which an invitation is stored in history. Its value is the channel name.
-pub const INVITE_TAG: &str = "+chatroom.dev/invite";
 
 pub(crate) fn handle_invite(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineOutcome {
     match (line.params.non_empty(0), line.params.non_empty(1)) {

@@ -71,7 +71,7 @@ fn marker_account<'a>(replicas: &'a Replicas, target: &str) -> Option<&'a str> {
 }
 
 /// Returns the time up to which `user` has read the conversation with `target`, in Unix milliseconds.
-fn read_marker(replicas: &Replicas, user: UserId, target: &str) -> Option<u64> {
+pub(super) fn read_marker(replicas: &Replicas, user: UserId, target: &str) -> Option<u64> {
     let names = [target].into_iter().chain(marker_account(replicas, target));
     names.filter_map(|name| replicas.directory().read_marker(user, name)).max()
 }

@@ -20,6 +20,7 @@ pub(crate) struct RunningCommands {
     pub(crate) labels: LabeledResponses,
     pub(crate) batch: Option<Box<OpenBatch>>,
     pub(crate) search: Option<Box<RunningSearch>>,
+    pub(crate) unread_count: Option<Box<RunningUnreadCount>>,
     /// The stored message that a pending REDACT command refers to. The command waits for this history lookup,
     /// and is then run again.
     pub(crate) redact_lookup: Option<Box<QueryResult>>,
@@ -44,6 +45,8 @@ pub(crate) struct JoinTarget {
     pub(crate) key: Option<String>,
     /// Whether to register the channel permanently if the join creates it and the user has an account.
     pub(crate) keep: bool,
+    /// Whether the client accepts the replies to its joins in any order.
+    pub(crate) is_unordered: bool,
 }
 
 /// The kind of a pending command, with the details needed for its reply.
@@ -265,4 +268,11 @@ pub(crate) struct RunningSearch {
     pub(crate) label: Option<String>,
     pub(crate) target: Option<String>,
     pub(crate) direction: Direction,
+}
+
+/// An UNREAD command in progress on a connection. It delays only the next UNREAD command.
+#[derive(Debug)]
+pub(crate) struct RunningUnreadCount {
+    pub(crate) job_id: u64,
+    pub(crate) label: Option<String>,
 }

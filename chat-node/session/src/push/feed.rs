@@ -18,7 +18,7 @@ use chat_state::{
 };
 use contract::config::ChatLimits;
 
-use crate::{commands::invite::INVITE_TAG, lines::statusmsg_prefix, room::RoomView};
+use crate::{history::INVITE_TAG, lines::statusmsg_prefix, room::RoomView};
 
 /// Maximum number of events that one batch examines. Building a batch blocks the worker.
 const MAX_BATCH_EVENTS: usize = 1_000;

@@ -28,6 +28,7 @@ use crate::{
         },
         server_operator::{handle_kill, handle_kline, handle_oper, handle_unkline, handle_wallops},
         session::{handle_nick, handle_ping, handle_pong, handle_quit},
+        unread::handle_unread,
         users::{handle_away, handle_ison, handle_setname, handle_userhost, handle_whois, handle_whowas},
         web_push::handle_webpush,
         who::handle_who,
@@ -211,6 +212,8 @@ static COMMANDS: &[CommandInfo] = &[
         .sent_per_channel()
         .handler(|cx, line, _| handle_topic(cx, line)),
     command("UNKLINE", "<mask>").required_params(1).handler(|cx, line, _| handle_unkline(cx, line)),
+    command("UNREAD", "[<channel or nick>{,<channel or nick>}]")
+        .retryable_handler(|cx, line, components| handle_unread(cx, components.history, line)),
     command("USER", "<username> 0 * <real name>").unregistered_handler(|cx, line, _| handle_user(cx, line)),
     command("USERHOST", "<nick> [<nick> ...]")
         .required_params(1)

@@ -9,6 +9,7 @@ use crate::{
         jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
         reply::complete_history_read,
         search::complete_search,
+        unread_job::{UnreadJob, UnreadJobResult, complete_unread_count},
     },
     sign_in::{
         finish_credential_check,
@@ -75,6 +76,19 @@ impl Worker {
     pub fn complete_history_read(&mut self, result: HistoryJobResult, now: Now) {
         self.room.now = now;
         if let Some(id) = complete_history_read(&self.room, &mut self.clients, result) {
+            self.run_queued_input(id);
+        }
+    }
+
+    /// Returns the queued counts of unread messages. Pass the results to [`Self::complete_unread_count`].
+    pub fn take_unread_jobs(&mut self) -> Vec<UnreadJob> {
+        self.history.take_unread_jobs()
+    }
+
+    /// Handles the result of counting unread messages, and sends the counts to the client.
+    pub fn complete_unread_count(&mut self, result: UnreadJobResult, now: Now) {
+        self.room.now = now;
+        if let Some(id) = complete_unread_count(&self.room, &mut self.clients, result) {
             self.run_queued_input(id);
         }
     }

@@ -18,3 +18,4 @@ mod search;
 mod sign_in_limits;
 mod stored_data;
 mod transcripts;
+mod unread;

@@ -7,11 +7,11 @@ use std::{
     rc::Rc,
 };
 
-use chat_protocol::{MsgId, UnixMillis};
+use chat_protocol::{MsgId, Tags, UnixMillis};
 use chat_session::{PushAddressees, PushMessage, PushRecipient};
 use chat_state::{
     channels::{NO_BROADCAST_TAG, history::ConversationKey},
-    command::{MessageKind, NotificationLevel},
+    command::{Message, MessageKind, NotificationLevel, Target},
     ids::{AccountNumber, PersonId},
 };
 
@@ -32,6 +32,15 @@ pub(super) enum Broadcast {
     None,
     Here,
     Channel,
+}
+
+/// Returns whether a stored message mentions a user who was not connected when it was sent: by one of `folded_names`,
+/// or with `@channel`.
+pub(crate) fn mentions_absent_user(target: &Target, message: &Message, folded_names: &[String]) -> bool {
+    let mentions = Mentions::find(&message.text);
+    let can_broadcast = matches!(target, Target::Channel { .. })
+        && Tags::from_raw(&message.tags).get(NO_BROADCAST_TAG).is_none();
+    folded_names.iter().any(|name| mentions.has_name(name)) || (mentions.channel && can_broadcast)
 }
 
 /// One version of a message: the original or an edit. Its sets grow as its recipients are recorded.

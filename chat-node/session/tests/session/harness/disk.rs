@@ -8,8 +8,16 @@ use chat_log::{
     disk::memory::MemoryDisk,
     snapshot::{SnapshotStore, chunks_needed_at_startup},
 };
-use chat_session::{Now, Worker};
-use chat_state::{channels::ChannelShard, directory::Directory, ids::ShardId};
+use chat_session::{Now, UnreadSource, Worker};
+use chat_state::{
+    channels::{
+        ChannelShard,
+        history::{Query, Record},
+    },
+    command::{Message, Target},
+    directory::Directory,
+    ids::ShardId,
+};
 
 const OPTIONS: SegmentOptions = SegmentOptions {
     block_bytes: 100,
@@ -62,10 +70,13 @@ impl Disk {
         has_any
     }
 
-    /// Runs the worker's pending searches. Returns whether there were any.
+    /// Runs the worker's pending searches and counts of unread messages. Returns whether there were any.
     pub(crate) fn search(&self, worker: &mut Worker, now: Now) -> bool {
-        let jobs = worker.take_search_jobs();
-        let has_any = !jobs.is_empty();
+        let (jobs, counts) = (worker.take_search_jobs(), worker.take_unread_jobs());
+        let has_any = !jobs.is_empty() || !counts.is_empty();
+        for count in counts {
+            worker.complete_unread_count(count.run(self), now);
+        }
         for job in jobs {
             worker.complete_search(
                 job.run(|search| {
@@ -92,5 +103,21 @@ impl Disk {
         };
         let directory = Directory::restore(&load(ShardId::DIRECTORY).state).expect("a valid snapshot");
         (directory, self.segments.shards().map(restore).collect())
+    }
+}
+
+impl UnreadSource for Disk {
+    fn read(&self, query: &Query) -> Option<Vec<Record>> {
+        Some(self.segments.execute_query(query).expect("the disk works"))
+    }
+
+    /// Recognizes only `@name`. The chat node has the real rule, and its tests.
+    fn is_mention(&self, _: &Target, message: &Message, folded_names: &[String]) -> bool {
+        let mut mentions = message.text.split(' ').filter_map(|word| word.strip_prefix('@'));
+        mentions.any(|mention| folded_names.iter().any(|name| name == mention))
+    }
+
+    fn has_timed_out(&self) -> bool {
+        false
     }
 }

@@ -1,4 +1,4 @@
-//! Compares each client's `CHATHISTORY` and `SEARCH` results with what the model allows it to read.
+//! Compares each client's `CHATHISTORY`, `SEARCH` and `UNREAD` results with what the model allows it to read.
 
 use std::collections::BTreeSet;
 
@@ -84,6 +84,15 @@ impl Run {
         require(!is_channel(target) || is_refused == allowed.is_none(), rule, || {
             format!("{device:?} expected {allowed:?} in {target}")
         })?;
+        if is_channel(target) {
+            let counts = self.clients.ask(device, &format!("UNREAD {target}"));
+            let is_counted = contains_line(&counts, "UNREAD", &[target]);
+            require(
+                is_counted == allowed.is_some(),
+                "members get a channel's unread count, and only they",
+                || format!("{device:?} expected {allowed:?} in {target}"),
+            )?;
+        }
         let got = message_numbers(&answer);
         let earlier = self.model.ended_under(device, target).into_iter().find(|earlier| *earlier == got);
         let expected = earlier.or(allowed).unwrap_or_default();

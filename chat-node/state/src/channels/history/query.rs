@@ -184,6 +184,12 @@ impl Query {
         }
     }
 
+    /// Selects another page of the same conversation, as of the same moment.
+    #[must_use]
+    pub fn with_page(self, page: PageRange, limit: usize) -> Self {
+        Self { page, limit, ..self }
+    }
+
     /// Restricts the query to the selected kinds of records. Excluded records do not count against the limit.
     #[must_use]
     pub fn with_filter(self, filter: RecordFilter) -> Self {

@@ -6,6 +6,7 @@ import { AccountChannels } from './channels/account-channels.js';
 import { ChannelLifetimes } from './channels/channel-lifetimes.js';
 import { ChannelRefresh } from './channels/channel-refresh.js';
 import { Connection } from './connection.js';
+import { CountRequests } from './unread/count-requests.js';
 import { SERVER, keyOf } from './conversations.js';
 import { parseText } from './commands.js';
 import { directName, pendingAccountName } from './accounts/direct-names.js';
@@ -13,6 +14,7 @@ import { erasedTarget } from './history/erasure.js';
 import { HistoryLoader } from './history/history-loader.js';
 import { fold, isChannel, parseSource } from './irc.js';
 import { LabeledRequests } from './labeled-requests.js';
+import { LazyLoader } from './history/lazy-loader.js';
 import { namesText } from './line-reducers.js';
 import { LinkOpener } from './messages/link-opener.js';
 import { MemberLoader } from './channels/member-loader.js';
@@ -29,6 +31,7 @@ import { ReplyLookup } from './unread/reply-lookup.js';
 import { MessageSearch } from './search/search.js';
 import { Sender } from './messages/sender.js';
 import { hasPassword, isService } from './services.js';
+import { hasServerCounts } from './unread/summaries.js';
 import { explainSignOut } from './accounts/signed-out.js';
 import { gapKeys, initialState, reduce } from './state.js';
 import { TranscriptLoader } from './history/transcript-loader.js';
@@ -41,6 +44,8 @@ const SIGNED_OUT = 4502;
 const MAX_WHO_MEMBERS = 300;
 /** The WHOX fields to request: channel, host, nick, flags and account. */
 const WHO_FIELDS = '%chnfa';
+/** Lets the server join the channels of one JOIN concurrently. */
+const UNORDERED_TAG = 'chatroom.dev/unordered';
 /** Results of a query that also have to be applied to the state. */
 const IDENTITY_CHANGES = new Set(['NICK', '900']);
 
@@ -65,12 +70,16 @@ export class ChatClient {
   #sender;
   #reads;
   #replies;
+  #counts;
+  #lazyLoader;
   #channels;
   #refresh;
   #members;
   #requests = new LabeledRequests();
   #missed = new MissedConversations();
   #reloaded = false;
+  /** Whether this page has been connected as the current user. If so, missed messages open notifications. */
+  #hasBeenOnline = false;
   #conversationsWithGaps = new Set();
   #resumedNick = '';
   /** Incremented for each new session or sign-in token, so that the push subscription is registered again. */
@@ -120,6 +129,8 @@ export class ChatClient {
     this.account = new AccountActions(session);
     this.lifetimes = new ChannelLifetimes(session);
     this.history = new HistoryLoader(session, this.#reads);
+    this.#lazyLoader = new LazyLoader(session, this.history);
+    this.#counts = new CountRequests(session, this.#lazyLoader);
     this.messages = new MessageActions(session, this.#sender, redactions);
     this.preferences = new PreferenceKeeper(session);
     this.search = new MessageSearch(session);
@@ -191,6 +202,7 @@ export class ChatClient {
     this.#requests.clear();
     this.state = { ...initialState(), visible: this.state.visible };
     this.#savedConversations = '';
+    this.#hasBeenOnline = false;
     this.#environment.stateChanged();
   }
 
@@ -546,19 +558,20 @@ export class ChatClient {
   #handleRegistered(nick) {
     this.#signInRevision += 1;
     this.#store.update({ nick });
-    this.#dispatch({ type: 'identity', nick, offer: this.#offer() });
     this.#loseSession();
+    this.#dispatch({ type: 'identity', nick, offer: this.#offer() });
     this.#reloaded = false;
     const unsent = this.#sender.entries.map(({ target }) => keyOf(target));
     this.#dispatch({ type: 'leftElsewhere', keys: this.#channels.finishList(this.state), unsent, now: this.#environment.now() });
-    this.#join(this.#store.record.channels);
+    this.#joinAtStart(this.#store.record.channels);
     for (const [key, buffer] of this.state.buffers) {
-      if (buffer.kind === 'direct') this.history.loadLatest(key);
+      if (buffer.kind === 'direct') this.#reloadHistory(key);
     }
     this.#sender.flush();
     this.preferences.handOver('registered');
     this.account.noteOnline();
     this.#findMissedConversations();
+    this.#hasBeenOnline = true;
   }
 
   #handleChannelList(message) {
@@ -574,12 +587,37 @@ export class ChatClient {
     this.history.loadLatest(key);
   }
 
-  #join(channels) {
+  #join(channels, adapt = (line) => line) {
     this.#channels.noteSent(channels);
-    for (const line of this.lifetimes.automaticJoinLines(channels)) this.#connection.send(line);
+    for (const line of this.lifetimes.automaticJoinLines(channels)) this.#connection.send(adapt(line));
+  }
+
+  /** Joins the channels of a new session. The open channel and its messages come first. */
+  #joinAtStart(channels) {
+    if (!hasServerCounts(this.state) || channels.length === 0) return this.#join(channels);
+    const first = channels.find((name) => keyOf(name) === this.state.active) ?? channels[0];
+    // The server gives a new session an extra budget for its joins.
+    const join = (names) => this.#join(names, (line) => ({ ...line, tags: { ...line.tags, [UNORDERED_TAG]: 'yes' }, cost: 0 }));
+    join([first]);
+    this.#dispatch({ type: 'historyDeferred', key: keyOf(first) });
+    this.history.loadLatest(keyOf(first));
+    join(channels.filter((name) => name !== first));
+  }
+
+  /** Loads what a conversation has missed. If the server counts unread messages, this waits until it is opened. */
+  #reloadHistory(key) {
+    if (hasServerCounts(this.state) && key !== SERVER) {
+      this.#dispatch({ type: 'historyDeferred', key });
+      this.#counts.noteMissedMessages(key);
+      if (key !== this.state.active) return;
+    }
+    this.history.loadLatest(key);
   }
 
   #findMissedConversations() {
+    if (hasServerCounts(this.state) && this.#connection.online) {
+      return this.#counts.requestAll({ opensDirects: this.#reads.isKept, notifies: this.#hasBeenOnline });
+    }
     if (!this.#reads.isKept || !this.#connection.caps.has('labeled-response')) return;
     this.#connection.request(this.#withLabel(TARGETS_REQUEST, { findsMissed: true }), SERVER);
   }
@@ -591,21 +629,22 @@ export class ChatClient {
 
   /** Continues in a resumed session, after the replay: reloads what may be incomplete. */
   #continueSession() {
+    const isLazy = hasServerCounts(this.state);
     for (const [key, buffer] of this.state.buffers) {
       if ((this.#reloaded || this.#conversationsWithGaps.has(SERVER)) && buffer.kind === 'channel' && buffer.joined) {
-        this.#connection.request({ command: 'TOPIC', params: [buffer.name] }, key);
+        if (isLazy) this.#lazyLoader.deferTopic(key);
+        else this.#connection.request({ command: 'TOPIC', params: [buffer.name] }, key);
       }
-      // Another device may have read it meanwhile.
-      if (buffer.unread > 0 || (this.#reloaded && buffer.kind === 'channel')) this.#reads.refresh(buffer);
-      if (
-        this.#reloaded ||
-        this.#conversationsWithGaps.has(key) ||
-        buffer.reloading ||
-        (buffer.catchingUp && buffer.joined)
-      ) {
-        this.history.loadLatest(key);
-      }
+      // Another device may have read it meanwhile. A server that counts unread messages sends the markers by itself.
+      if (!isLazy && (buffer.unread > 0 || (this.#reloaded && buffer.kind === 'channel'))) this.#reads.refresh(buffer);
+      if (buffer.reloading || (!isLazy && buffer.catchingUp && buffer.joined)) this.history.loadLatest(key);
+      else if (this.#reloaded || this.#conversationsWithGaps.has(key)) this.#reloadHistory(key);
     }
+    if (isLazy && (this.#reloaded || this.#conversationsWithGaps.size > 0)) {
+      const opensDirects = this.#reads.isKept && (this.#reloaded || this.#conversationsWithGaps.has(SERVER));
+      this.#counts.requestAll({ opensDirects, notifies: this.#hasBeenOnline });
+    }
+    this.#hasBeenOnline = true;
     const pending = [...this.state.buffers.values()].filter((buffer) => buffer.pendingJoin);
     this.#join(pending.map(({ name }) => name).filter((name) => this.#reloaded || this.#channels.isUnanswered(name)));
     this.#reloaded = false;
@@ -675,6 +714,8 @@ export class ChatClient {
     if (this.#missed.isUnread(message)) this.history.loadMissed(message.params[0]);
     const error = explainError(message);
     if (request.silent && error) return;
+    // At the limit, earlier releases also reject the channels that another device has joined.
+    if (error?.code === '405' && this.state.buffers.get(keyOf(error.subject))?.joined) return;
     if (request.resolve && (error || request.results.includes(message.command))) {
       this.#requests.take(label).resolve(message);
       if (!IDENTITY_CHANGES.has(message.command)) return;
@@ -729,7 +770,11 @@ export class ChatClient {
       this.#channels.noteJoined(key);
       this.lifetimes.noteAnswered(key);
       if (opens) this.#dispatch({ type: 'selected', key });
-      this.history.loadLatest(key);
+      this.#reloadHistory(key);
+    } else if (command === 'REDACT') {
+      const isDirect = !isChannel(params[0], this.state.support);
+      const peer = isDirect && !self ? directName(this.state, parseSource(source).nick, tags.account) : params[0];
+      this.#counts.outdate(keyOf(peer));
     } else if (command === 'PRIVMSG' && !isChannel(params[0], this.state.support)) {
       this.#nameAfterAccount(keyOf(self ? params[0] : parseSource(source).nick));
     } else if (command === 'INVITE' && !self && this.hasAccount) {
@@ -777,6 +822,8 @@ export class ChatClient {
     this.#replies.noteState();
     this.#refresh.noteState();
     this.#members.noteState();
+    this.#counts.noteState();
+    this.#lazyLoader.noteState();
     this.#environment.stateChanged();
   }
 

@@ -22,6 +22,8 @@ const RATE_BURST = 15;
 const RATE_REFILL_MS = 220;
 /** The part of the burst that the page's own requests leave to the user. */
 const RATE_RESERVE = 5;
+/** The part of the burst that the requests for the open conversation leave to the user. */
+const RATE_RESERVE_FOR_OPEN = 1;
 const MAX_RECONNECT_DELAY_S = 600;
 /** Lines that concern the connection, and nobody wants to read. `903` ends a sign-in. */
 const PROTOCOL_LINES = new Set(['PING', 'RESUME', 'CAP', 'AUTHENTICATE', 'SIGNOUT', '903']);
@@ -192,6 +194,8 @@ export class Connection {
       });
     socket.onmessage = (event) => this.#ifCurrent(link, () => this.#receive(link, event.data));
     socket.onclose = (event) => this.#ifCurrent(link, () => this.#handleClose(link, event));
+    // The page opens its first socket early.
+    if (socket.readyState === 1) socket.onopen();
   }
 
   #ifCurrent(link, callback) {
@@ -208,7 +212,8 @@ export class Connection {
     const step = link.handshake.receive(message);
     step.send.forEach((line) => this.#write(link, line));
     const completed = link.batches.accept(message);
-    if (completed?.kind === 'line' && !HANDSHAKE_ERRORS.has(step.event?.type)) this.#dispatchLine(link, completed);
+    const isHidden = step.isHidden || HANDSHAKE_ERRORS.has(step.event?.type);
+    if (completed?.kind === 'line' && !isHidden) this.#dispatchLine(link, completed);
     if (completed?.messages) this.#environment.emit({ type: 'batch', ...completed });
     if (step.event) this.#handleHandshakeEvent(link, step.event);
     if (completed?.kind === 'replayEnd') this.#finishReplay(link);
@@ -383,9 +388,10 @@ export class Connection {
       link.sendBudget -= message.cost ?? 1;
       this.#write(link, message);
     }
-    while (link.requests.length > 0 && link.sendBudget > RATE_RESERVE) {
-      link.sendBudget -= 1;
+    while (link.requests.length > 0) {
       const preferred = link.requests.findIndex(({ key }) => key === this.#preferred);
+      if (link.sendBudget <= (preferred < 0 ? RATE_RESERVE : RATE_RESERVE_FOR_OPEN)) break;
+      link.sendBudget -= 1;
       this.#write(link, link.requests.splice(Math.max(preferred, 0), 1)[0].message);
     }
     if (link.sendBudget < RATE_BURST && !this.#timers.has('rate')) {

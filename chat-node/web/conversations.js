@@ -32,6 +32,9 @@ export const SERVER = '*';
  * - `countsFrom`: stands in for an unknown `readUpTo`: the time before the user's join, or before the first message.
  * - `catchingUp`: history may have unread messages that are still to be loaded.
  * - `moreUnread`: it has more of them than the page loads.
+ * - `summary`: the server's count of the unread messages, while they are not all loaded.
+ * - `mentionIds`: the msgids of the latest unread messages that address the user. They stay while it is open.
+ * - `missesAfter`: the time after which messages may be missing, until the history is reloaded after a disconnect.
  * - `marker`: the time after which the “New” divider stands, or null.
  * - `typing`: who is typing, and until when that is shown.
  */
@@ -55,6 +58,9 @@ export function newBuffer(name, kind) {
     unread: 0,
     mentions: 0,
     moreUnread: false,
+    summary: null,
+    mentionIds: [],
+    missesAfter: null,
     readUpTo: null,
     toldUpTo: 0,
     countsFrom: null,

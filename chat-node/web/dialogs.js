@@ -3,7 +3,7 @@
 import { offlineMembers } from './channels/channel-info.js';
 import { canCreateKept } from './channels/channel-lifetimes.js';
 import { MemberSearch } from './channels/member-search.js';
-import { h, setText } from './dom.js';
+import { h, screenReaderText, setText } from './dom.js';
 import { fold, isChannel } from './irc.js';
 import { conversationOrder } from './state.js';
 import { isComposing } from './elements.js';
@@ -149,6 +149,7 @@ export class Dialogs {
       name: key === '*' ? 'Server' : state.buffers.get(key).name,
       unread: state.buffers.get(key).unread,
       moreUnread: state.buffers.get(key).moreUnread,
+      isForUser: state.buffers.get(key).mentions > 0 && state.buffers.get(key).level !== 'none',
     }));
     const buffer = state.buffers.get(state.active);
     const people = [...buffer.members.values(), ...offlineMembers(buffer).map((nick) => ({ nick }))]
@@ -157,7 +158,7 @@ export class Dialogs {
     const matches = [...open, ...people]
       .map((choice) => ({ ...choice, position: fold(choice.name).indexOf(filterText) }))
       .filter((choice) => choice.position >= 0 && (filterText !== '' || choice.key))
-      .sort((a, b) => (filterText === '' ? (b.unread > 0) - (a.unread > 0) : choiceRank(a) - choiceRank(b)));
+      .sort((a, b) => (filterText === '' ? urgency(b) - urgency(a) : choiceRank(a) - choiceRank(b)));
     if (isChannel(query, state.support) && !state.buffers.has(filterText))
       matches.push({ channel: query, name: query, note: 'join this channel' });
     this.#choices = matches.slice(0, MAX_OPTIONS);
@@ -178,7 +179,8 @@ export class Dialogs {
           onclick: () => this.#choose(choice),
         },
         h('span', { class: 'option-name' }, choice.name),
-        choice.unread > 0 ? h('span', { class: 'badge' }, unreadLabel(choice)) : null,
+        choice.unread > 0 ? h('span', { class: `badge${choice.isForUser ? ' for-user' : ''}` }, unreadLabel(choice)) : null,
+        choice.isForUser ? screenReaderText(', has messages for you') : null,
         choice.note ? h('span', { class: 'option-note' }, choice.note) : null,
       ),
     );
@@ -281,4 +283,9 @@ function choiceRank(choice) {
 
 function byId(id) {
   return document.getElementById(id);
+}
+
+/** Orders the conversations of the switcher while its query is empty. */
+function urgency({ isForUser, unread }) {
+  return isForUser ? 2 : Number(unread > 0);
 }

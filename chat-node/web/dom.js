@@ -17,6 +17,7 @@ const ICONS = {
   clock: 'M12 7v5l3 2M12 21a9 9 0 1 0 0-18 9 9 0 0 0 0 18',
   alert: 'M12 8v5M12 16.5v.1M12 3.5l9.5 16.5h-19z',
   down: 'M12 5v14M6 13l6 6 6-6',
+  chevron: 'M6 9l6 6 6-6',
   search: 'M11 18a7 7 0 1 0 0-14 7 7 0 0 0 0 14M20 20l-4-4',
   switch: 'M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4',
   bell: 'M6 16v-5a6 6 0 0 1 12 0v5l1.5 2h-15zM10 21h4',

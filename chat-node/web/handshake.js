@@ -1,7 +1,9 @@
 // Registers a connection or resumes a session: CAP, PASS, NICK, USER, RESUME. Takes received lines
-// and returns the lines to send; no socket, no clock.
+// and returns the lines to send; no socket, no clock. It waits for a response only where the next line depends on
+// it, so a returning user needs two round trips.
 
 import { SIGN_IN_ENDED, isRegisteredNick } from './error-texts.js';
+import { UNREAD_CAPABILITY } from './unread/summaries.js';
 
 const CAPABILITIES = [
   'message-tags',
@@ -34,7 +36,11 @@ const CAPABILITIES = [
   'chatroom.dev/resume',
   'chatroom.dev/sign-in',
 ];
+/** With the server's unread counts, the page loads a channel's members only when the channel is opened. */
+const LAZY_CAPABILITIES = [UNREAD_CAPABILITY, 'no-implicit-names'];
 const RESUME = 'chatroom.dev/resume';
+const SIGN_IN = 'chatroom.dev/sign-in';
+const CAP_END = { command: 'CAP', params: ['END'] };
 const MAX_LINE_BYTES = 400;
 const MAX_ALTERNATE_NICKS = 5;
 const NICK_ERRORS = new Set(['431', '432', '433', '436', '437']);
@@ -48,11 +54,14 @@ export class Handshake {
   #tokens;
   #positions;
   #offered = new Map();
-  #pendingRequests = 0;
+  #hasOffer = false;
   #nick;
   #alternatesTried = 0;
   #stage = 'capabilities';
   #signedIn = false;
+  #isSignInTokenVoid = false;
+  /** Whether NICK and USER were sent with the resume, for the case that it fails. */
+  #hasFallback = false;
   caps = new Set();
 
   /**
@@ -85,11 +94,16 @@ export class Handshake {
   }
 
   begin() {
-    return [{ command: 'CAP', params: ['LS', '302'] }];
+    const list = { command: 'CAP', params: ['LS', '302'] };
+    const { signInToken } = this.#identity;
+    if (!signInToken) return [list];
+    const mechanism = { command: 'AUTHENTICATE', params: ['CHATROOM-TOKEN'] };
+    return [list, { command: 'CAP', params: ['REQ', SIGN_IN] }, mechanism, ...saslResponse(signInToken)];
   }
 
   /**
-   * Handles one received line and returns `{ send: [...], event }`. `event` is null or one of:
+   * Handles one received line and returns `{ send: [...], event, isHidden }`. With `isHidden`, the line is not shown.
+   * `event` is null or one of:
    *
    * - `{ type: 'resuming' }`
    * - `{ type: 'registered', nick }`
@@ -116,20 +130,24 @@ export class Handshake {
         this.#stage = 'done';
         return { send: [], event: { type: 'registered', nick: params[0] } };
       case 'AUTHENTICATE':
-        return { send: this.#authenticate(params[0]), event: null };
+        return this.#identity.signInToken ? noStep() : { send: this.#authenticate(params[0]), event: null };
       case '900':
         if (!this.#identity.signInToken) this.#nick = params[2] ?? this.#nick;
         return noStep();
       case 'REGISTER':
       case '903':
         this.#signedIn = true;
+        if (this.#stage === 'capabilities') return this.#continueAfterOffer();
         return { send: this.#register(), event: null };
       case '421':
         return params[1]?.toUpperCase() === 'CAP' ? { send: this.#register(), event: null } : noStep();
       default:
         if (NICK_ERRORS.has(command)) return this.#tryAlternateNick(command, text);
-        if (this.#stage === 'signIn' && this.#identity.signInToken && SIGN_IN_ERRORS.has(command))
-          return { send: [], event: { type: 'registrationRejected', code: 'SIGNED_OUT', text: SIGN_IN_ENDED } };
+        if (this.#identity.signInToken && SIGN_IN_ERRORS.has(command)) {
+          this.#isSignInTokenVoid = true;
+          // A session outlasts the token with which it began.
+          return this.#tokens.length > 0 ? { ...this.#continueAfterOffer(), isHidden: true } : signedOut();
+        }
         if (REGISTRATION_ERRORS.has(command) || (this.#stage === 'signIn' && SIGN_IN_ERRORS.has(command)))
           return { send: [], event: { type: 'registrationRejected', code: command, text } };
         return noStep();
@@ -142,67 +160,76 @@ export class Handshake {
     switch (verb.toUpperCase()) {
       case 'LS':
         names.forEach((name, at) => this.#offered.set(name, words[at].slice(name.length + 1)));
-        return rest[0] === '*' ? noStep() : { send: this.#requestCapabilities(), event: null };
+        this.#hasOffer = rest[0] !== '*';
+        return this.#continueAfterOffer();
       case 'ACK':
         names.forEach((name) => this.caps.add(name));
-        return this.#capabilitiesAnswered();
-      case 'NAK':
-        return this.#capabilitiesAnswered();
+        return noStep();
       default:
         return noStep();
     }
   }
 
-  #requestCapabilities() {
-    const supported = CAPABILITIES.filter((name) => this.#offered.has(name));
-    if (supported.length === 0) return [...this.#register(), { command: 'CAP', params: ['END'] }];
-    const lines = [[]];
-    for (const name of supported) {
-      if ([...lines.at(-1), name].join(' ').length > MAX_LINE_BYTES) lines.push([]);
-      lines.at(-1).push(name);
+  /** Requests the capabilities, and resumes or registers, once the offer and the result of the sign-in are known. */
+  #continueAfterOffer() {
+    const awaitsSignIn = this.#identity.signInToken && !this.#signedIn && !this.#isSignInTokenVoid;
+    if (this.#stage !== 'capabilities' || !this.#hasOffer || awaitsSignIn) return noStep();
+    const requests = this.#requestCapabilities();
+    if (this.#tokens.length === 0 || !this.#offered.has(RESUME)) {
+      if (this.#isSignInTokenVoid) return signedOut();
+      const event = this.#tokens.length === 0 ? null : { type: 'tokenRejected' };
+      return { send: [...requests, ...this.#register(), CAP_END], event };
     }
-    this.#pendingRequests = lines.length;
-    return lines.map((names) => ({ command: 'CAP', params: ['REQ', names.join(' ')] }));
+    this.#stage = 'resume';
+    const resume = [...resumeLines(this.#tokens[0], this.#positions), CAP_END];
+    const { token, password, signInToken, createsAccount } = this.#identity;
+    const needsSignIn = signInToken ? !this.#signedIn : Boolean(token || password || createsAccount);
+    this.#hasFallback = this.#tokens.length === 1 && !needsSignIn;
+    // The server prefers the resume. If that fails, the second CAP END completes the registration.
+    const lines = this.#hasFallback ? [...this.#nameLines(), ...resume, CAP_END] : resume;
+    return { send: [...requests, ...lines], event: { type: 'resuming' } };
   }
 
-  #capabilitiesAnswered() {
-    this.#pendingRequests -= 1;
-    if (this.#pendingRequests !== 0) return noStep();
-    const end = { command: 'CAP', params: ['END'] };
-    if (this.#tokens.length > 0 && this.caps.has(RESUME)) {
-      this.#stage = 'resume';
-      return { send: [...resumeLines(this.#tokens[0], this.#positions), end], event: { type: 'resuming' } };
+  #requestCapabilities() {
+    const wanted = [...CAPABILITIES, ...(this.#offered.has(UNREAD_CAPABILITY) ? LAZY_CAPABILITIES : [])];
+    const lines = [];
+    for (const name of wanted.filter((each) => this.#offered.has(each))) {
+      if (lines.length === 0 || [...lines.at(-1), name].join(' ').length > MAX_LINE_BYTES) lines.push([]);
+      lines.at(-1).push(name);
     }
-    const event = this.#tokens.length === 0 ? null : { type: 'tokenRejected' };
-    return { send: [...this.#register(), end], event };
+    return lines.map((names) => ({ command: 'CAP', params: ['REQ', names.join(' ')] }));
   }
 
   #register() {
     this.#tokens = [];
-    const { token, signInToken, password, createsAccount } = this.#identity;
+    const { token, password, createsAccount } = this.#identity;
     if (createsAccount && !this.#signedIn) {
+      this.#stage = 'register';
       return [
         { command: 'NICK', params: [this.#nick] },
         { command: 'REGISTER', params: ['*', '*', password] },
       ];
     }
-    if ((token || signInToken) && !this.#signedIn) {
+    if (token && !this.#signedIn) {
       this.#stage = 'signIn';
-      return [{ command: 'AUTHENTICATE', params: [signInToken ? 'CHATROOM-TOKEN' : 'OAUTHBEARER'] }];
+      return [{ command: 'AUTHENTICATE', params: ['OAUTHBEARER'] }];
     }
     this.#stage = 'register';
+    if (this.#hasFallback) return [];
+    return [...(password && !createsAccount ? [{ command: 'PASS', params: [password] }] : []), ...this.#nameLines()];
+  }
+
+  #nameLines() {
     const name = this.#identity.nick || this.#nick;
-    const lines = [{ command: 'NICK', params: [this.#nick] }];
-    lines.push({ command: 'USER', params: [userName(name), '0', '*', name] });
-    if (password && !createsAccount) lines.unshift({ command: 'PASS', params: [password] });
-    return lines;
+    return [
+      { command: 'NICK', params: [this.#nick] },
+      { command: 'USER', params: [userName(name), '0', '*', name] },
+    ];
   }
 
   /** Sends the token, or acknowledges the reason why it was refused (RFC 7628). */
   #authenticate(challenge) {
-    const { token, signInToken } = this.#identity;
-    const message = challenge === '+' ? signInToken || bearerMessage(token) : '\x01';
-    return saslResponse(message);
+    return saslResponse(challenge === '+' ? bearerMessage(this.#identity.token) : '\x01');
   }
 
   #handleFail([command, code], text) {
@@ -216,8 +243,9 @@ export class Handshake {
       // arrive first. The capability itself is enabled already.
       const suspend = { command: 'CAP', params: ['REQ', RESUME] };
       const lines = resumeLines(this.#tokens[0], this.#positions);
-      return { send: [suspend, ...lines, { command: 'CAP', params: ['END'] }], event: null };
+      return { send: [suspend, ...lines, CAP_END], event: null };
     }
+    if (this.#isSignInTokenVoid) return signedOut();
     return { send: this.#register(), event: { type: 'tokenRejected' } };
   }
 
@@ -244,6 +272,10 @@ export function saslResponse(message) {
   const chunks = text.match(new RegExp(`.{1,${SASL_CHUNK}}`, 'g'));
   if (text.length % SASL_CHUNK === 0) chunks.push('+');
   return chunks.map((chunk) => ({ command: 'AUTHENTICATE', params: [chunk] }));
+}
+
+function signedOut() {
+  return { send: [], event: { type: 'registrationRejected', code: 'SIGNED_OUT', text: SIGN_IN_ENDED } };
 }
 
 function noStep() {

@@ -340,8 +340,12 @@ const REDUCERS = {
   319: (state, { params: [, nick, channels = ''] }) => addWhoisLine(state, nick, `In ${channels.trim()}`),
   330: (state, { params: [, nick, account] }) => addWhoisLine(state, nick, `Signed in as ${account}`),
   335: (state, { params: [, nick] }) => addWhoisLine(state, nick, 'Is a bot'),
-  900: (state, context) =>
-    addText({ ...state, account: context.params[2] }, context, `You are signed in as ${context.params[2]}.`),
+  900(state, context) {
+    const account = context.params[2];
+    // Every connection signs in again with its token, also if it then resumes the session.
+    if (account === state.account && state.status.phase !== 'online') return state;
+    return addText({ ...state, account }, context, `You are signed in as ${account}.`);
+  },
   901: (state, context) => addText({ ...state, account: '' }, context),
   671: (state, { params: [, nick] }) => addWhoisLine(state, nick, 'Uses a secure connection'),
   318(state, context) {

@@ -178,7 +178,8 @@ export class LogView {
     this.#drawnRows.clear();
     this.#drawnExcerpt = null;
     this.#newBelow = 0;
-    this.#followsMarker = true;
+    // The first conversation of a visit stays at its newest message, and a button leads to the divider.
+    this.#followsMarker = this.#drawnKey !== null;
   }
 
   #restoreScroll(buffer) {

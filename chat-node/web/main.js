@@ -5,8 +5,10 @@ import { AccountDialog } from './accounts/account-dialog.js';
 import { ChannelView } from './channels/channel-view.js';
 import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
+import { SUB_PROTOCOL } from './connection.js';
 import { Dialogs } from './dialogs.js';
 import { icon } from './dom.js';
+import { openEarly } from './early-socket.js';
 import { EntryDialogs } from './channels/entry-dialogs.js';
 import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
 import { fold, isChannel, defaultSupport } from './irc.js';
@@ -14,6 +16,7 @@ import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
 import { LevelDialog } from './settings/level-dialog.js';
 import { LinkNavigation } from './messages/link-navigation.js';
+import { LogPointers } from './unread/log-pointers.js';
 import { LogView } from './log-view.js';
 import { MessageMenu } from './message-view/message-menu.js';
 import { MessageTools } from './message-view/message-tools.js';
@@ -76,7 +79,7 @@ let isRefused = false;
 let guestOfOtherTab = '';
 const chat = new ChatClient(
   {
-    open: openSocket,
+    open: store.knowsUser ? openEarly(openSocket, SUB_PROTOCOL) : openSocket,
     now: () => Date.now(),
     random: Math.random,
     setTimeout: (callback, delay) => setTimeout(callback, delay),
@@ -143,9 +146,10 @@ const actions = {
   jumpTo: (msgid) => chat.history.jumpTo(msgid),
   toggleReaction: (key, text) => menu.find(key) && chat.messages.toggleReaction(menu.find(key), text),
 };
-const view = new View(chat, actions);
+const view = new View(chat, actions, findStorage('localStorage'));
 const people = new PeopleView(chat, actions);
 const log = new LogView(chat, actions);
+const logPointers = new LogPointers(actions.jumpTo);
 
 function navigate(callback) {
   drawers.close();
@@ -168,7 +172,7 @@ function scheduleRender() {
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
     nickColours.selectConversation(state.active);
-    for (const part of [view, people, channelView, composer, log, tools, menu]) part.render(state);
+    for (const part of [view, people, channelView, composer, log, logPointers, tools, menu]) part.render(state);
     for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);

@@ -7,6 +7,7 @@ import { withListedChannels, withoutPendingJoin } from './channels/account-chann
 import { withChannelKey } from './channels/channel-keys.js';
 import { withMembersOutdated, withMembersResponse } from './channels/on-demand-members.js';
 import { renameDirect } from './accounts/direct-names.js';
+import { itemsBeforeLatestPage, withHistoryDeferred } from './history/deferred-history.js';
 import { withoutErased, withoutOutdated } from './history/erasure.js';
 import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './history/excerpt.js';
 import { applyLine } from './line-reducers.js';
@@ -15,6 +16,7 @@ import { noPreferences, withPreferences } from './settings/preferences.js';
 import { withReadingUpdated } from './unread/reading.js';
 import { withRemembered } from './remembered.js';
 import { withReplyTarget } from './unread/reply-lookup.js';
+import { withSummaries } from './unread/summaries.js';
 import { withoutRedacted } from './messages/shown-items.js';
 import { gapItem, mergeHistory, replaceItem } from './timeline.js';
 import { afterHistory } from './unread/unread.js';
@@ -84,6 +86,12 @@ function applyEvent(state, event) {
       return withBuffer(state, event.key, (buffer) => ({ ...buffer, loading: event.mode }));
     case 'history':
       return withHistory(state, event);
+    case 'historyDeferred':
+      return withBuffer(state, event.key, withHistoryDeferred);
+    case 'unreadCounted':
+      return withSummaries(state, event);
+    case 'summaryDropped':
+      return withBuffer(state, event.key, (buffer) => ({ ...buffer, summary: null }));
     case 'erased':
       return withoutErased(state, event.key);
     case 'historyRejected':
@@ -207,11 +215,12 @@ function withoutMemberships(state) {
 function withHistory(state, { key, messages, mode, gap = '', now }) {
   return withBuffer(state, key, (buffer) => {
     const batch = messages.map((message) => lineItem(state, message, now)).filter(({ msgid }) => msgid);
-    const known = withoutRedacted(buffer.items, batch);
+    const known = withoutRedacted(mode === 'latest' ? itemsBeforeLatestPage(buffer, batch) : buffer.items, batch);
     const items = withoutRedacted(mergeHistory(known, batch, { latest: mode === 'latest', gap }));
     // A page of older lines that brings nothing new would be asked for again and again.
     const isEnd = gap === '' && (mode === 'before' ? items === buffer.items : messages.length === 0);
-    const next = { ...buffer, items, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
+    const missesAfter = mode === 'latest' ? null : buffer.missesAfter;
+    const next = { ...buffer, items, missesAfter, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
     return withoutOutdated(afterHistory(next, isInView(state, key)));
   });
 }
@@ -264,7 +273,7 @@ function select(state, key, isScrolledBack = false) {
 }
 
 function markSeen(buffer) {
-  return { ...buffer, marker: null };
+  return { ...buffer, marker: null, mentionIds: buffer.mentions > 0 ? buffer.mentionIds : [] };
 }
 
 function close(state, key) {

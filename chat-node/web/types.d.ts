@@ -127,6 +127,20 @@ export interface OnDemand {
   searches: string[];
 }
 
+/** The server's count of a conversation's unread messages after `since`, up to and including the time `until`. */
+export interface Summary {
+  /** Null if a channel has no read marker. */
+  since: number | null;
+  until: number;
+  unread: number;
+  /** The mentions, invitations and replies to the user. */
+  addressing: number;
+  /** The other direct notices. */
+  automatic: number;
+  /** Whether the numbers are only lower bounds. */
+  isPartial: boolean;
+}
+
 export interface Buffer {
   id: symbol;
   name: string;
@@ -155,6 +169,9 @@ export interface Buffer {
   unread: number;
   mentions: number;
   moreUnread: boolean;
+  summary: Summary | null;
+  mentionIds: string[];
+  missesAfter: number | null;
   readUpTo: number | null;
   toldUpTo: number;
   countsFrom: number | null;

@@ -5,6 +5,8 @@ import { plainText } from './formatting.js';
 import { conversationOrder, networkName } from './state.js';
 import { SERVER } from './conversations.js';
 import { isMuted } from './settings/preferences.js';
+import { ChannelFolding } from './unread/channel-folding.js';
+import { SidebarPointers } from './unread/sidebar-pointers.js';
 import { unreadLabel } from './unread/unread.js';
 
 const BANNER_AFTER_MS = 1_200;
@@ -23,14 +25,21 @@ export class View {
   #chat;
   #actions;
   #tabs = new Map();
+  #folding;
+  #pointers;
   #drawnState = null;
   #offlineSince = 0;
   #ticker = null;
 
-  /** `actions`: `{ select(key), close(key) }`. */
-  constructor(chat, actions) {
+  /** `actions`: `{ select(key), close(key) }`. `device` is the browser's storage, or null. */
+  constructor(chat, actions, device) {
     this.#chat = chat;
     this.#actions = actions;
+    this.#pointers = new SidebarPointers(actions.select);
+    this.#folding = new ChannelFolding(device, () => {
+      this.#drawTabs(this.#drawnState);
+      this.#pointers.drawEdges();
+    });
     byId('banner-action').addEventListener('click', () => this.#chat.retryNow());
   }
 
@@ -41,6 +50,8 @@ export class View {
     if (state.buffers !== last?.buffers || state.active !== last?.active || state.preferences !== last?.preferences) {
       this.#drawTabs(state);
       this.#drawTitle(state, buffer);
+      if (state.active !== last?.active) this.#tabs.get(state.active)?.element.scrollIntoView({ block: 'nearest' });
+      this.#pointers.render(state);
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
     setText(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick);
@@ -62,6 +73,8 @@ export class View {
       const current = key === state.active;
       const label = key === SERVER ? 'Server' : buffer.name;
       const muted = isMuted(state, key);
+      const hasBadge = (muted ? buffer.mentions : buffer.unread) > 0;
+      if (this.#folding.isFolded && buffer.kind === 'channel' && !current && !hasBadge) continue;
       const stamp = [
         label,
         current,
@@ -73,7 +86,8 @@ export class View {
       ].join(' ');
       wanted.push({ key, stamp, buffer, label, current, muted });
     }
-    const build = (entry) => (entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry));
+    const buildHeading = ({ title }) => (title === sections.channel ? this.#folding.buildHeading() : h('h2', {}, title));
+    const build = (entry) => (entry.title ? buildHeading(entry) : this.#buildTab(entry));
     reconcile(byId('conversations'), this.#tabs, wanted, build, (tab, entry) => copyTab(build(entry), tab));
   }
 

@@ -3,6 +3,7 @@
 
 import { keyOf } from '../conversations.js';
 import { fold, readModes } from '../irc.js';
+import { hasServerCounts } from '../unread/summaries.js';
 import { AUDITORIUM_MODE, MEMBERS_CAPABILITY } from './on-demand-members.js';
 
 /** @import { Buffer, Session } from '../types.js' */
@@ -48,6 +49,8 @@ export class MemberLoader {
   /** Whether the first page is to be requested again as soon as the page is visible. */
   #isRefreshDue = false;
   #refreshAt = 0;
+  /** @type {symbol | undefined} The ID of the open channel, while the response to its NAMES is due. */
+  #awaitingNamesId;
   /** @type {unknown} */
   #timer = null;
 
@@ -60,6 +63,7 @@ export class MemberLoader {
   noteState() {
     const { buffers, active, visible } = this.#session.state();
     const buffer = /** @type {Buffer} */ (buffers.get(active));
+    this.#requestOpenList(buffer);
     const isRequestLost = !this.#session.isOnline() && !buffer.onDemand?.hasFirstPage;
     if (buffer.id !== this.#openId || !buffer.onDemand || isRequestLost) this.#isRequested = false;
     this.#openId = buffer.id;
@@ -95,9 +99,28 @@ export class MemberLoader {
    * server has sent MEMBERCOUNT for every on-demand channel.
    */
   requestMissingLists() {
-    for (const [key, { kind, joined, needsMembers, name }] of this.#session.state().buffers) {
-      if (kind === 'channel' && joined && needsMembers) this.#session.request({ command: 'NAMES', params: [name] }, key);
+    const state = this.#session.state();
+    for (const [key, { kind, joined, needsMembers, onDemand, name }] of state.buffers) {
+      const isDeferred = hasServerCounts(state) && !onDemand;
+      if (kind === 'channel' && joined && needsMembers && !isDeferred) {
+        this.#session.request({ command: 'NAMES', params: [name] }, key);
+      }
     }
+    this.noteState();
+  }
+
+  /**
+   * Requests NAMES for the open channel. A server that counts unread messages is asked not to send it after a JOIN.
+   * @param {Buffer} buffer
+   */
+  #requestOpenList({ id, kind, name, joined, needsMembers, onDemand }) {
+    const { state, isCaughtUp, request, setTimeout } = this.#session;
+    const isDue = kind === 'channel' && joined && needsMembers && !onDemand && isCaughtUp() && hasServerCounts(state());
+    const previousId = this.#awaitingNamesId;
+    this.#awaitingNamesId = isDue ? id : undefined;
+    if (!isDue || id === previousId) return;
+    // Deferred, so that the request for the channel's messages passes the rate limit first.
+    setTimeout(() => this.#awaitingNamesId === id && request({ command: 'NAMES', params: [name] }, keyOf(name)), 0);
   }
 
   /** @param {number} delayMs */

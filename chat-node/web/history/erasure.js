@@ -36,6 +36,9 @@ export function withoutErased(state, key) {
     end: '',
     unread: 0,
     mentions: 0,
+    summary: null,
+    mentionIds: [],
+    missesAfter: null,
     marker: null,
   }));
   // Notices from a user who has no open conversation are stored in the server buffer.

@@ -7,11 +7,11 @@ import { historyLine } from '../labeled-requests.js';
 import { isMsgid } from '../messages/message-links.js';
 import { findMessage } from '../messages/shown-items.js';
 import { MAX_LOADED_ITEMS } from '../timeline.js';
-import { latestContiguousHistory } from '../unread/unread.js';
+import { latestContiguousHistory, unreadMessages } from '../unread/unread.js';
 import { visibleItems } from './excerpt.js';
 import { loadLaterChanges } from './later-changes.js';
 
-/** @import { Item, Line, Refusal, Session, Shown } from '../types.js' */
+/** @import { Buffer, Item, Line, Refusal, Session, Shown } from '../types.js' */
 /** @import { ReadSync } from '../unread/read-sync.js' */
 /** @typedef {{ key: string, mode: string, gap: string, outdated?: boolean }} Request */
 
@@ -111,6 +111,7 @@ export class HistoryLoader {
     dispatch({ type: 'history', key, messages, mode, gap: request?.gap, now: now() });
     const buffer = state().buffers.get(key);
     if (buffer?.catchingUp) {
+      if (key !== state().active && hasEnoughForSummary(buffer)) return;
       const { gap, lines } = latestContiguousHistory(buffer);
       this.#request(key, 'before', `msgid=${lines[0].msgid}`, gap?.key, CATCH_UP_LINES);
     } else if (this.#tentativelyOpened.delete(key) && buffer?.unread === 0 && key !== state().active) {
@@ -244,4 +245,13 @@ export class HistoryLoader {
     request(historyLine(buffer.name, reference, support, lines), key, { history: { key, mode, gap } });
     dispatch({ type: 'historyRequested', key, mode });
   }
+}
+
+/**
+ * Returns whether a conversation in the background needs no further history: the server has counted its unread
+ * messages, and a notification would have a message to show.
+ * @param {Buffer} buffer
+ */
+function hasEnoughForSummary(buffer) {
+  return buffer.summary !== null && (buffer.mentions === 0 || unreadMessages(buffer).some(({ isForUser }) => isForUser));
 }

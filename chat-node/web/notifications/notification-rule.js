@@ -45,6 +45,15 @@ export function defaultLevel(conversationKind) {
 }
 
 /**
+ * Returns the level by which a conversation's badge counts. A muted conversation has the badge of its default level.
+ * @param {string} conversationKind
+ * @param {Level} level
+ */
+export function badgeLevel(conversationKind, level) {
+  return level === 'none' ? defaultLevel(conversationKind) : level;
+}
+
+/**
  * Returns whether the recipient wrote a message, on any device and under any nick of their account.
  * @param {{ nick: string, account: string }} author
  * @param {{ nick: string, account: string }} recipient
@@ -78,11 +87,9 @@ export function classify(message, { kind, level, readUpTo }) {
   const addressedAt = firstAddressedAt(message);
   const time = addressedAt ?? message.time;
   const isUnread = canBeUnread(message) && time > readUpTo;
-  // A muted conversation has the badge that it would have at its default level.
-  const badgeLevel = level === 'none' ? defaultLevel(kind) : level;
   // Direct notices are automatic responses, such as those of NickServ.
   const isAutomatic = message.kind === 'notice' && kind !== 'channel';
-  const isForUser = isUnread && (addressedAt !== null || (badgeLevel === 'all' && !isAutomatic));
+  const isForUser = isUnread && (addressedAt !== null || (badgeLevel(kind, level) === 'all' && !isAutomatic));
   return { isUnread, isForUser, notifies: isForUser && level !== 'none', time };
 }
 

@@ -110,5 +110,6 @@ function isUnconfirmedCorrection({ replaces, versions }, { items }) {
  */
 function latestServerTime({ buffers }) {
   const conversations = [...buffers.values()].filter(({ kind }) => kind !== 'server');
-  return Math.max(0, ...conversations.flatMap((buffer) => [lastMessageTime(buffer), buffer.countsFrom ?? 0]));
+  const times = conversations.flatMap((buffer) => [lastMessageTime(buffer), buffer.countsFrom, buffer.summary?.until]);
+  return Math.max(0, ...times.map((time) => time ?? 0));
 }

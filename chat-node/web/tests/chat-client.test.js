@@ -448,12 +448,14 @@ test('after a reload with many channels, a message is sent at once and the open 
   server.socket.takeWritten();
   chat.select('#c50');
   chat.submit('hello');
-  assert.deepEqual(server.socket.takeCommands(), ['PRIVMSG']);
+  const written = server.socket.takeWritten();
+  assert.match(written[0], /PRIVMSG #c50 /);
+  assert.match(written[2], /CHATHISTORY LATEST #c50 /);
   server.advance(1_000);
-  assert.match(server.socket.takeWritten()[1], /CHATHISTORY LATEST #c50 /);
+  const requested = server.socket.takeCommands().filter((command) => command === 'CHATHISTORY').length;
   chat.close('#c59');
   server.advance(50_000);
-  assert.equal(server.socket.takeCommands().filter((command) => command === 'CHATHISTORY').length, 53);
+  assert.equal(server.socket.takeCommands().filter((command) => command === 'CHATHISTORY').length + requested, 53);
 });
 
 test('the owner of an account whose session has ended is asked for the password', () => {

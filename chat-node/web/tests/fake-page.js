@@ -49,12 +49,13 @@ export class FakePage {
     const { socket } = this.server;
     socket.accept();
     socket.deliver(`:s CAP * LS * :${CAPS}`, `:s CAP * LS :${this.moreCaps}`);
+    const hasToken = socket.written.includes('AUTHENTICATE CHATROOM-TOKEN');
+    if (hasToken) socket.deliver(':s 900 ann ann!a@h ann :Signed in', ':s 903 ann :Done');
     for (const line of socket.written.filter((each) => each.startsWith('CAP REQ'))) {
       socket.deliver(`:s CAP * ACK :${parseLine(line).params[1]}`);
     }
     if (this.store.resumable) socket.deliver(':s FAIL RESUME INVALID_TOKEN :gone');
-    socket.deliver(':s 900 ann ann!a@h ann :Signed in');
-    if (socket.written.includes('AUTHENTICATE CHATROOM-TOKEN')) socket.deliver(':s 903 ann :Done');
+    if (!hasToken) socket.deliver(':s 900 ann ann!a@h ann :Signed in');
     socket.deliver(':s 001 ann :Welcome', ...lists.map((list) => `:s CHANNELS ${list}`));
     const written = socket.takeWritten();
     socket.deliver(':s 422 ann :No MOTD', ':s RESUME TOKEN T1', ':s SIGNIN TOKEN D1');

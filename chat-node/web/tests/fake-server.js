@@ -99,7 +99,9 @@ export function register(socket, nick, token) {
  */
 export function resume(socket, nick, token, missedLines = []) {
   socket.accept();
-  socket.deliver(`:s CAP * LS :${CAPS}`, `:s CAP * ACK :${CAPS}`);
+  socket.deliver(`:s CAP * LS :${CAPS}`);
+  if (socket.written.includes('AUTHENTICATE CHATROOM-TOKEN')) socket.deliver(':s 903 * :Done');
+  socket.deliver(`:s CAP * ACK :${CAPS}`);
   const written = socket.takeWritten();
   socket.deliver(`:s RESUME SUCCESS ${nick}`, `:s RESUME TOKEN ${token}`, ':s BATCH +r chatroom.dev/resume');
   socket.deliver(...missedLines.map((line) => line.replace(/^@/, '@batch=r;')), ':s BATCH -r', ':s PONG s :resumed');

@@ -89,7 +89,8 @@ export class ReplyLookup {
  * @param {Buffer} buffer
  */
 function findUnknownTarget(buffer) {
-  if (buffer.kind === 'server' || buffer.catchingUp || buffer.unread === buffer.mentions) return undefined;
+  const awaitsHistory = buffer.catchingUp && !buffer.summary;
+  if (buffer.kind === 'server' || awaitsHistory || buffer.unread === buffer.mentions) return undefined;
   if (!buffer.items.some(({ about }) => about)) return undefined;
   const reply = unreadMessages(buffer).findLast(({ item, isForUser }) => {
     const isUnknown = item.quote?.status === 'unknown' && item.repliesToUser === undefined;

@@ -2,7 +2,7 @@
 // position of the “New” divider. Pure functions.
 
 import { shownItems } from '../messages/shown-items.js';
-import { canBeUnread, classify, highlights } from '../notifications/notification-rule.js';
+import { badgeLevel, canBeUnread, classify, highlights } from '../notifications/notification-rule.js';
 import { lastMessageTime } from '../read-markers.js';
 
 /** @import { MessageFacts, Version } from '../notifications/notification-rule.js' */
@@ -12,8 +12,10 @@ import { lastMessageTime } from '../read-markers.js';
  * Maximum unread count. Loading history back to the read marker stops beyond this count, or at
  * `MAX_CATCH_UP_LINES` lines.
  */
-const MAX_UNREAD = 999;
+export const MAX_UNREAD = 999;
 const MAX_CATCH_UP_LINES = 2_000;
+/** Maximum number of loaded mentions to which the log points when a conversation is opened. */
+const MAX_MENTION_IDS = 20;
 
 /**
  * Returns the time after which messages count as unread, or null if it is unknown.
@@ -82,7 +84,7 @@ function factsOf(item, earlierVersions = []) {
 
 /**
  * Returns the text of the unread badge, such as `12` or `999+`.
- * @param {Buffer} buffer
+ * @param {{ unread: number, moreUnread?: boolean }} buffer
  */
 export function unreadLabel({ unread, moreUnread }) {
   return unread > MAX_UNREAD ? `${MAX_UNREAD}+` : `${unread}${moreUnread ? '+' : ''}`;
@@ -96,13 +98,27 @@ export function unreadLabel({ unread, moreUnread }) {
  */
 export function recount(buffer, isShown) {
   if (isShown) return markRead(buffer);
-  const unread = unreadMessages(buffer);
+  const messages = unreadMessages(buffer);
+  const { summary, kind, level } = buffer;
+  if (!summary || summary.until <= (buffer.readUpTo ?? 0)) {
+    const moreUnread = buffer.moreUnread && mayHaveUnloadedUnread(buffer, readTime(buffer));
+    return { ...buffer, ...countMessages(messages), moreUnread };
+  }
+  // The server's counts include the loaded messages up to `until`, except for what only a connected client receives.
+  const covered = countMessages(messages.filter(({ time }) => time <= summary.until));
+  const later = countMessages(messages.filter(({ time }) => time > summary.until));
+  const forUser = badgeLevel(kind, level) === 'all' ? summary.unread - summary.automatic : summary.addressing;
   return {
     ...buffer,
-    unread: unread.length,
-    mentions: unread.filter(({ isForUser }) => isForUser).length,
-    moreUnread: buffer.moreUnread && mayHaveUnloadedUnread(buffer, readTime(buffer)),
+    unread: Math.max(summary.unread, covered.unread) + later.unread,
+    mentions: Math.max(forUser, covered.mentions) + later.mentions,
+    moreUnread: summary.isPartial,
   };
+}
+
+/** @param {{ isForUser: boolean }[]} messages */
+function countMessages(messages) {
+  return { unread: messages.length, mentions: messages.filter(({ isForUser }) => isForUser).length };
 }
 
 /**
@@ -112,7 +128,7 @@ export function recount(buffer, isShown) {
 export function markRead(buffer) {
   const last = lastMessageTime(buffer);
   const readUpTo = last > (buffer.readUpTo ?? 0) ? last : buffer.readUpTo;
-  return { ...buffer, readUpTo, unread: 0, mentions: 0, moreUnread: false };
+  return { ...buffer, readUpTo, unread: 0, mentions: 0, moreUnread: false, summary: null };
 }
 
 /**
@@ -120,7 +136,10 @@ export function markRead(buffer) {
  * @param {Buffer} buffer
  */
 export function markOpened(buffer) {
-  return markRead({ ...buffer, marker: buffer.unread > 0 || buffer.catchingUp ? readTime(buffer) : buffer.marker });
+  const marker = buffer.unread > 0 || buffer.catchingUp ? readTime(buffer) : buffer.marker;
+  const mentions = buffer.mentions > 0 ? unreadMessages(buffer).filter(({ item }) => isHighlighted(item)) : [];
+  const loadedIds = mentions.flatMap(({ item }) => item.msgid || []).slice(-MAX_MENTION_IDS);
+  return markRead({ ...buffer, marker, mentionIds: [...new Set([...buffer.mentionIds, ...loadedIds])] });
 }
 
 /**
@@ -136,7 +155,8 @@ export function withReadMarker(buffer, time, isShown) {
   if (time <= buffer.toldUpTo) return buffer;
   if (time <= (buffer.readUpTo ?? 0)) return { ...buffer, toldUpTo: time };
   const marker = isShown && buffer.catchingUp ? time : buffer.marker;
-  return recount({ ...buffer, toldUpTo: time, readUpTo: time, marker }, isShown);
+  const mentionIds = isShown ? buffer.mentionIds : [];
+  return recount({ ...buffer, toldUpTo: time, readUpTo: time, marker, mentionIds }, isShown);
 }
 
 /**
@@ -155,7 +175,8 @@ export function afterHistory(buffer, isShown) {
     hasMore && unread <= MAX_UNREAD && latestContiguousHistory(buffer).lines.length < MAX_CATCH_UP_LINES;
   const shownMarker = catchingUp || unread > 0 ? since : null;
   const marker = isShown ? shownMarker : buffer.marker;
-  return recount({ ...buffer, catchingUp, marker, moreUnread: hasMore && !catchingUp }, isShown);
+  const summary = hasMore ? buffer.summary : null;
+  return recount({ ...buffer, catchingUp, marker, summary, moreUnread: hasMore && !catchingUp }, isShown);
 }
 
 /**

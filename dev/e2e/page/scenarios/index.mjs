@@ -42,6 +42,7 @@ import * as search from './search.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
 import * as transcript from './transcript.mjs';
+import * as unreadChannels from './unread-channels.mjs';
 import * as workingDay from './working-day.mjs';
 import * as writing from './writing.mjs';
 
@@ -72,6 +73,7 @@ export const scenarios = [
   services,
   withoutTls,
   manyChannels,
+  unreadChannels,
   largeChannels,
   proxy,
   identityProvider,

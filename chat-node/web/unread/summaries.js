@@ -1,0 +1,69 @@
+// Applies the server's unread counts (`chatroom.dev/unread`) to conversations whose history is not loaded. Pure
+// functions.
+
+import { ensureBuffer, isInView, keyOf, withBuffer } from '../conversations.js';
+import { isChannel } from '../irc.js';
+import { isMsgid } from '../messages/message-links.js';
+import { recount, withReadMarker } from './unread.js';
+
+/** @import { Buffer, Line, State, Summary } from '../types.js' */
+
+export const UNREAD_CAPABILITY = 'chatroom.dev/unread';
+
+/**
+ * Returns whether the server counts unread messages. If so, a conversation is loaded only when it is opened.
+ * @param {State} state
+ */
+export function hasServerCounts({ caps }) {
+  return caps.has(UNREAD_CAPABILITY) && caps.has('labeled-response');
+}
+
+/**
+ * Parses an UNREAD line.
+ * @param {Line} line
+ * @returns {{ name: string, summary: Summary, mentionIds: string[] }}
+ */
+export function readSummary({ params: [name = '', since, until, unread, addressing, automatic, status, msgids = ''] }) {
+  const summary = {
+    since: since === '*' ? null : Number(since) || 0,
+    until: Number(until) || 0,
+    unread: Number(unread) || 0,
+    addressing: Number(addressing) || 0,
+    automatic: Number(automatic) || 0,
+    isPartial: status !== 'complete',
+  };
+  return { name, summary, mentionIds: msgids.split(',').filter(isMsgid) };
+}
+
+/**
+ * Applies a response to UNREAD. With `opensDirects`, it adds the direct conversations that have unread messages.
+ * @param {State} state
+ * @param {{ entries: ReturnType<typeof readSummary>[], opensDirects: boolean }} response
+ * @returns {State}
+ */
+export function withSummaries(state, { entries, opensDirects }) {
+  let next = state;
+  for (const { name, summary, mentionIds } of entries) {
+    if (opensDirects && summary.unread > 0 && !isChannel(name, state.support)) next = ensureBuffer(next, name);
+    const isShown = isInView(next, keyOf(name));
+    next = withBuffer(next, keyOf(name), (/** @type {Buffer} */ buffer) => {
+      const marked = withReadMarker(buffer, (summary.since ?? 0) > (buffer.readUpTo ?? 0) ? summary.since : null, isShown);
+      // The page may have loaded all unread messages in the meantime.
+      const isLoaded = !buffer.catchingUp && !buffer.moreUnread;
+      const counted = recount({ ...marked, summary: isLoaded ? null : summary }, isShown);
+      return { ...counted, mentionIds: isShown || counted.unread > 0 ? mentionIds : [] };
+    });
+  }
+  return next;
+}
+
+/**
+ * Returns whether a conversation's counts include messages that have since been read, or lack the local read marker.
+ * @param {Buffer} buffer
+ */
+export function isSummaryOutdated({ summary, readUpTo, countsFrom }) {
+  if (!summary || readUpTo === null) return false;
+  // A channel's first marker is the time of the join, and the page has received every later message.
+  if (summary.since === null) return readUpTo !== countsFrom;
+  return summary.since < readUpTo && readUpTo < summary.until;
+}

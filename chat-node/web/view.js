@@ -7,6 +7,8 @@ import { plainText } from './formatting.js';
 import { conversationOrder, networkName } from './state.js';
 import { SERVER } from './conversations.js';
 import { isMuted } from './settings/preferences.js';
+import { ChannelFolding } from './unread/channel-folding.js';
+import { SidebarPointers } from './unread/sidebar-pointers.js';
 import { unreadLabel } from './unread/unread.js';
 
 const BANNER_AFTER_MS = 1_200;
@@ -25,14 +27,21 @@ export class View {
   #chat;
   #actions;
   #tabs = new Map();
+  #folding;
+  #pointers;
   #drawnState = null;
   #offlineSince = 0;
   #ticker = null;
 
-  /** `actions`: `{ select(key), close(key) }`. */
-  constructor(chat, actions) {
+  /** `actions`: `{ select(key), close(key) }`. `device` is the browser's storage, or null. */
+  constructor(chat, actions, device) {
     this.#chat = chat;
     this.#actions = actions;
+    this.#pointers = new SidebarPointers(actions.select);
+    this.#folding = new ChannelFolding(device, () => {
+      this.#drawTabs(this.#drawnState);
+      this.#pointers.drawEdges();
+    });
     byId('banner-action').addEventListener('click', () => this.#chat.retryNow());
   }
 
@@ -43,6 +52,8 @@ export class View {
     if (['buffers', 'active', 'preferences', 'profiles'].some((field) => state[field] !== last?.[field])) {
       this.#drawTabs(state);
       this.#drawTitle(state, buffer);
+      if (state.active !== last?.active) this.#tabs.get(state.active)?.element.scrollIntoView({ block: 'nearest' });
+      this.#pointers.render(state);
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
     setName(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick, displayNameOf(state, state.account));
@@ -64,6 +75,8 @@ export class View {
       const current = key === state.active;
       const label = key === SERVER ? 'Server' : buffer.name;
       const muted = isMuted(state, key);
+      const hasBadge = (muted ? buffer.mentions : buffer.unread) > 0;
+      if (this.#folding.isFolded && buffer.kind === 'channel' && !current && !hasBadge) continue;
       const displayName = peerDisplayName(state, buffer);
       const stamp = [
         label,
@@ -77,7 +90,8 @@ export class View {
       ].join(' ');
       wanted.push({ key, stamp, buffer, label, displayName, current, muted });
     }
-    const build = (entry) => (entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry));
+    const buildHeading = ({ title }) => (title === sections.channel ? this.#folding.buildHeading() : h('h2', {}, title));
+    const build = (entry) => (entry.title ? buildHeading(entry) : this.#buildTab(entry));
     reconcile(byId('conversations'), this.#tabs, wanted, build, (tab, entry) => copyTab(build(entry), tab));
   }
 

@@ -84,6 +84,8 @@ capabilities! {
     Members = "chatroom.dev/members",
     /// Tags lines with the sender's display name, and suggests a nick for a name that is not one.
     Profiles = "chatroom.dev/profiles",
+    /// Announces the `UNREAD` command, which reports the unread counts of all conversations at once.
+    Unread = "chatroom.dev/unread",
 }
 
 impl Capability {

@@ -70,11 +70,15 @@ pub use background_jobs::{BackgroundJobs, DeletionRules, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
 pub use commands::file_links::linked_files;
-pub use commands::invite::INVITE_TAG;
 pub use connection::job_owner::JobOwner;
 pub use display_names::DISPLAY_NAME_TAG;
 pub use files::{FileCommandError, FileCommandResult};
-pub use history::jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult};
+pub use history::{
+    INVITE_TAG,
+    jobs::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
+    unread_count::UnreadSource,
+    unread_job::{UnreadJob, UnreadJobResult},
+};
 pub use hooks::{
     HookPost, HookResult,
     addressees::{HookAddressees, MENTIONS_TAG},

@@ -21,7 +21,7 @@ pub(crate) mod mentions;
 mod payload;
 mod queue;
 mod rejection;
-mod rule;
+pub(crate) mod rule;
 pub(crate) mod stats;
 #[cfg(test)]
 mod testing;

@@ -97,7 +97,7 @@ pub(crate) fn on_channel_reopened(
     if let Some(Requester { id, .. }) = requester
         && let Some(identity) = clients.connections.find(*id).and_then(Connection::identity)
     {
-        let target = JoinTarget { name: found.name.to_string(), key: found.key.clone(), keep: false };
+        let target = JoinTarget { name: found.name.to_string(), key: found.key.clone(), keep: false, is_unordered: false };
         join_next_channel(&mut clients.for_connection(room, *id).with_identity(identity), [target].into());
     }
 }

@@ -20,3 +20,4 @@ mod search;
 mod sign_in_limits;
 mod stored_data;
 mod transcripts;
+mod unread;

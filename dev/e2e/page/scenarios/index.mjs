@@ -45,6 +45,7 @@ import * as search from './search.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
 import * as transcript from './transcript.mjs';
+import * as unreadChannels from './unread-channels.mjs';
 import * as workingDay from './working-day.mjs';
 import * as writing from './writing.mjs';
 
@@ -77,6 +78,7 @@ export const scenarios = [
   services,
   withoutTls,
   manyChannels,
+  unreadChannels,
   largeChannels,
   proxy,
   identityProvider,

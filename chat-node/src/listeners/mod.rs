@@ -6,11 +6,12 @@
 //! - Accepting: the acceptor thread (`acceptor.rs`), IRC connections (`tcp.rs`), and connection limits per
 //!   node and per address (`admission.rs`).
 //! - HTTP: request limits (`http.rs`), TLS handshakes (`https.rs`), the web client and the WebSocket
-//!   handshake (`web.rs`), and origin checks (`origin.rs`).
+//!   handshake (`web.rs`), the client's files (`assets/mod.rs`), and origin checks (`origin.rs`).
 //! - Proxies: `trusted_proxies.rs`, `proxy_protocol.rs`, `forwarded.rs`.
 
 pub(crate) mod acceptor;
 pub(crate) mod admission;
+pub(crate) mod assets;
 pub(crate) mod forwarded;
 pub(crate) mod http;
 pub(crate) mod https;

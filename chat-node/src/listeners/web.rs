@@ -1,21 +1,26 @@
 //! Serves the web client, and upgrades requests for `/irc` to WebSockets.
 
+use std::sync::LazyLock;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use chat_session::Framing;
 use contract::config::{DeclaredChannel, NodeConfig};
 use hyper::{
     Method, Request, Response, StatusCode, Version,
     header::{
-        CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
-        HeaderValue, IF_NONE_MATCH, ORIGIN, REFERRER_POLICY, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
-        SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+        CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
+        ORIGIN, REFERRER_POLICY, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+        SEC_WEBSOCKET_VERSION, UPGRADE, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
     },
 };
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 use tungstenite::handshake::derive_accept_key;
 
 use crate::listeners::{
-    http::{self, Body},
+    assets::{self, CLIENT_VERSION, INLINE_SCRIPTS},
+    http::{self, Body, header_tokens},
     origin::OriginPolicy,
 };
 
@@ -27,14 +32,20 @@ const WEBSOCKET_PATH: &str = "/irc";
 const CSP_VALUE: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-struct Asset {
-    path: &'static str,
-    content_type: &'static str,
-    etag: &'static str,
-    body: &'static [u8],
-}
+/// The `Content-Security-Policy` header of the page, which also allows exactly the page's own inline scripts.
+static PAGE_CSP_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
+    let hashes: String = INLINE_SCRIPTS
+        .iter()
+        .map(|code| format!(" 'sha256-{}'", BASE64_STANDARD.encode(Sha256::digest(code))))
+        .collect();
+    http::ascii_header(CSP_VALUE.replace("script-src 'self'", &format!("script-src 'self'{hashes}")))
+});
 
-const ASSETS: &[Asset] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
+/// Prefix of the WebSocket subprotocol that the web client offers, followed by the client's version.
+///
+/// The subprotocol is the same as `text.ircv3.net`. A node selects it only if it has that version of the client,
+/// which tells an open page whether it may be outdated.
+const CLIENT_SUBPROTOCOL_PREFIX: &str = "chatroom.dev.client-";
 
 /// Path of the JSON document with the room information that the web client shows before it connects.
 const ROOM_INFO_PATH: &str = "/room.json";
@@ -51,6 +62,8 @@ pub(crate) struct RoomInfo {
     account_required: bool,
     /// The channels that the login form suggests joining.
     channels: Vec<String>,
+    /// Identifies the web client that this node serves.
+    client_version: &'static str,
     /// Whether the web client is also served over HTTPS. If so, the web client refuses to send passwords over
     /// plain HTTP.
     has_tls: bool,
@@ -61,6 +74,8 @@ pub(crate) struct RoomInfo {
     refuses_page: bool,
     /// Whether users are prevented from creating their own accounts.
     registration_closed: bool,
+    /// The node's version number, by which an open page tells an upgrade from a rollback.
+    release: &'static str,
 }
 
 impl RoomInfo {
@@ -79,11 +94,13 @@ impl RoomInfo {
                 .filter(is_open)
                 .map(|channel| channel.name.clone())
                 .collect(),
+            client_version: CLIENT_VERSION,
             has_tls: config.listeners.webs.is_some(),
             identity_provider: identity_provider.map(str::to_owned),
             network: config.network.clone(),
             refuses_page: false,
             registration_closed: !config.accounts.registration,
+            release: env!("CARGO_PKG_VERSION"),
         }
     }
 }
@@ -116,7 +133,7 @@ fn serve_page<B>(
     origins: OriginPolicy<'_>,
     room_info: impl FnOnce() -> RoomInfo,
 ) -> Response<Body> {
-    let mut response = match ASSETS.iter().find(|asset| asset.path == request.uri().path()) {
+    let mut response = match assets::find(request.uri().path()) {
         None if request.uri().path() == ROOM_INFO_PATH => {
             let refuses_page = !is_origin_allowed(request.headers(), PAGE_ORIGIN_HEADER, origins);
             let room =
@@ -126,13 +143,21 @@ fn serve_page<B>(
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             response
         }
-        None => http::text_response(StatusCode::NOT_FOUND, "This page does not exist.\n"),
+        None => {
+            let mut response = http::text_response(StatusCode::NOT_FOUND, "This page does not exist.\n");
+            // During a rollout, another node may have the file.
+            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            response
+        }
         Some(_) if !matches!(*request.method(), Method::GET | Method::HEAD) => {
             http::method_not_allowed("GET, HEAD")
         }
-        Some(asset) => serve_asset(asset, request.headers()),
+        Some(asset) => asset.respond(request.headers()),
     };
     add_security_headers(&mut response);
+    if request.uri().path() == "/" {
+        response.headers_mut().insert(CONTENT_SECURITY_POLICY, PAGE_CSP_VALUE.clone());
+    }
     response
 }
 
@@ -149,30 +174,6 @@ pub(crate) fn add_security_headers(response: &mut Response<Body>) {
     ] {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
-}
-
-fn serve_asset(asset: &'static Asset, request_headers: &HeaderMap) -> Response<Body> {
-    let if_none_match = request_headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok());
-    let fresh = if_none_match.is_some_and(|etags| {
-        etags
-            .split(',')
-            .map(|etag| etag.trim().trim_start_matches("W/"))
-            .any(|etag| etag == asset.etag || etag == "*")
-    });
-    let mut response = if fresh {
-        let mut response = Response::new(http::full_body(Bytes::new()));
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-        response
-    } else {
-        Response::new(http::full_body(Bytes::from_static(asset.body)))
-    };
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(asset.content_type));
-    headers.insert(ETAG, HeaderValue::from_static(asset.etag));
-    // Browsers cache the file but revalidate it each time, so that a new version of the server
-    // takes effect immediately.
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    response
 }
 
 /// Validates a WebSocket handshake request (RFC 6455 section 4.2) and selects an IRCv3 subprotocol.
@@ -220,7 +221,7 @@ fn handshake<B>(
     let accept = HeaderValue::from_str(&derive_accept_key(key)).expect("Base64 is visible ASCII");
     response_headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
     if let Some(protocol) = protocol {
-        response_headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
+        response_headers.insert(SEC_WEBSOCKET_PROTOCOL, http::ascii_header(protocol.to_owned()));
     }
     Ok((response, framing))
 }
@@ -234,11 +235,14 @@ fn is_origin_allowed(headers: &HeaderMap, name: HeaderName, origins: OriginPolic
 
 /// Returns the first supported WebSocket subprotocol that the client offers, and its framing. Defaults to
 /// text frames without a subprotocol.
-fn select_subprotocol(headers: &HeaderMap) -> (Option<&'static str>, Framing) {
+fn select_subprotocol(headers: &HeaderMap) -> (Option<&str>, Framing) {
     header_tokens(headers, SEC_WEBSOCKET_PROTOCOL)
         .find_map(|offered| match offered {
             "text.ircv3.net" => Some((Some("text.ircv3.net"), Framing::WebSocketText)),
             "binary.ircv3.net" => Some((Some("binary.ircv3.net"), Framing::WebSocketBinary)),
+            _ if offered.strip_prefix(CLIENT_SUBPROTOCOL_PREFIX) == Some(CLIENT_VERSION) => {
+                Some((Some(offered), Framing::WebSocketText))
+            }
             _ => None,
         })
         .unwrap_or((None, Framing::WebSocketText))
@@ -248,18 +252,10 @@ fn has_token(headers: &HeaderMap, name: HeaderName, wanted: &str) -> bool {
     header_tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted))
 }
 
-/// Returns the comma-separated values from all occurrences of the header `name`.
-fn header_tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
-    headers
-        .get_all(name)
-        .into_iter()
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .map(str::trim)
-}
-
 #[cfg(test)]
 mod tests {
+    use hyper::header::ETAG;
+
     use super::*;
 
     const HANDSHAKE_HEADERS: [(&str, &str); 6] = [
@@ -338,6 +334,19 @@ mod tests {
     }
 
     #[test]
+    fn the_subprotocol_of_the_web_client_is_chosen_only_for_the_same_version() {
+        let own = format!("chatroom.dev.client-{CLIENT_VERSION}");
+        for (offered, expected) in
+            [(&*own, &*own), ("chatroom.dev.client-0123456789abcdef", "text.ircv3.net")]
+        {
+            let (response, framing) =
+                handshake_with(&[("sec-websocket-protocol", &format!("{offered}, text.ircv3.net"))]);
+            assert_eq!(response.headers()[SEC_WEBSOCKET_PROTOCOL], expected);
+            assert_eq!(framing, Some(Framing::WebSocketText));
+        }
+    }
+
+    #[test]
     fn only_own_and_allowed_origins_are_accepted() {
         for (origin, expected) in [
             ("", 101),
@@ -397,18 +406,19 @@ mod tests {
     async fn room_info_lists_only_public_channels() {
         let body =
             http_body_util::BodyExt::collect(get("/room.json", &[]).into_body()).await.expect("a body");
-        let expected = r##"{"accountRequired":false,"channels":["#lounge"],"hasTls":false,"identityProvider":null,"network":"lounge","refusesPage":false,"registrationClosed":false}"##;
+        let expected = r##"{"accountRequired":false,"channels":["#lounge"],"clientVersion":"CLIENT","hasTls":false,"identityProvider":null,"network":"lounge","refusesPage":false,"registrationClosed":false,"release":"RELEASE"}"##;
+        let expected =
+            expected.replace("CLIENT", CLIENT_VERSION).replace("RELEASE", env!("CARGO_PKG_VERSION"));
         assert_eq!(body.to_bytes(), expected);
     }
 
     #[test]
     fn only_the_pages_own_files_are_served() {
-        assert_eq!(get("/main.js", &[]).headers()[CONTENT_TYPE], "text/javascript; charset=utf-8");
-        assert_eq!(get("/search/search.js", &[]).status(), StatusCode::OK);
         for path in ["/index.html/..", "/tests/", "/tests/fake-page.js", "/../Cargo.toml", "/nothing"] {
             let response = get(path, &[]);
             assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
             assert!(response.headers().contains_key(CONTENT_SECURITY_POLICY));
+            assert_eq!(response.headers()[CACHE_CONTROL], "no-store");
         }
         let RequestOutcome::Respond(response) =
             handle_request(&request("POST", "/", &[]), OriginPolicy::default(), RoomInfo::default)

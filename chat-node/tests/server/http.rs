@@ -27,6 +27,10 @@ fn the_web_client_is_served_with_a_content_security_policy_and_etags() {
     let etag = head.lines().find_map(|line| line.strip_prefix("etag: ")).expect("an ETag");
     let (status, _, body) = get("/", &format!("If-None-Match: {etag}\r\n"));
     assert_eq!((status, body.as_str()), (304, ""));
+    let request = "HEAD / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+    let (status, head, body) = raw_http_request(node.web, request);
+    assert_eq!((status, body.as_str()), (200, ""));
+    assert!(head.contains(&format!("content-length: {}", page.len())) && head.contains(etag), "{head}");
     assert_eq!(get("/etc/passwd", "").0, 404);
     assert_eq!(get("/irc", "").0, 426);
 }

@@ -142,6 +142,17 @@ export class Composer {
     if (this.#field.placeholder !== label) this.#field.placeholder = label;
   }
 
+  /** Whether a reload would lose input: a file that is not uploaded, or a draft that `#saveDrafts` omits. */
+  get hasUnstoredInput() {
+    if (!this.#drafts) return false;
+    const { texts = [], corrections = [], attachments = [] } = this.#chat.drafts ?? {};
+    return (
+      texts.length < this.#drafts.entries().length ||
+      corrections.length < this.#corrections.entries().length ||
+      attachments.some(([, files]) => files.some(({ url }) => !url))
+    );
+  }
+
   focus() {
     this.#field.focus();
   }

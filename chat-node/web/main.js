@@ -20,6 +20,7 @@ import { MessageTools } from './message-view/message-tools.js';
 import { nickColours } from './message-view/nick-colours.js';
 import { Notifications } from './notifications/notifications.js';
 import { PeopleView } from './channels/people-view.js';
+import { ReloadOffer } from './updates/reload-offer.js';
 import { SearchDialog } from './search/search-dialog.js';
 import { SettingsDialog } from './settings/settings-dialog.js';
 import * as signIn from './sign-in.js';
@@ -63,9 +64,11 @@ function openSocket(subProtocol) {
   const address = new URL('irc', document.baseURI);
   address.protocol = address.protocol.replace('http', 'ws');
   address.hash = '';
-  return new WebSocket(address, [subProtocol]);
+  return reloadOffer.openSocket(address, subProtocol);
 }
 
+byId('load-problem').remove();
+const reloadOffer = new ReloadOffer(() => store.saveAndVerify() && !composer.hasUnstoredInput);
 const store = new SessionStore(findStorage('sessionStorage'), findStorage('localStorage'));
 let renderScheduled = false;
 let proposedChannels = FALLBACK_CHANNEL;

@@ -196,6 +196,12 @@ export class SessionStore {
     if (this.#changed) this.save();
   }
 
+  /** Saves the record, and returns whether the browser has stored it. */
+  saveAndVerify() {
+    this.save();
+    return JSON.stringify(read(this.#storage)) === JSON.stringify(this.record);
+  }
+
   save() {
     this.#changed = false;
     // Without a token, the room does not want an account to stay signed in.

@@ -109,3 +109,14 @@ test('a tab with an old token does not replace the new one', () => {
   stale.update({ active: '#a' });
   assert.equal(new SessionStore(storage(), browser).signInToken, 'ann:2');
 });
+
+test('a record that the browser did not store is reported', () => {
+  const tab = storage();
+  const store = new SessionStore(tab);
+  store.updateSoon({ drafts: { texts: [['#a', 'first']] } });
+  assert.equal(store.saveAndVerify(), true);
+  tab.setItem = () => assert.fail('the storage is full');
+  store.updateSoon({ drafts: { texts: [['#a', 'second']] } });
+  assert.equal(store.saveAndVerify(), false);
+  assert.equal(new SessionStore(null).saveAndVerify(), false);
+});

@@ -38,6 +38,7 @@ import * as refusals from './refusals.mjs';
 import * as reload from './reload.mjs';
 import * as renamedAccount from './renamed-account.mjs';
 import { killed, stopped } from './restart.mjs';
+import * as rollout from './rollout.mjs';
 import * as search from './search.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
@@ -74,6 +75,7 @@ export const scenarios = [
   manyChannels,
   largeChannels,
   proxy,
+  rollout,
   identityProvider,
   moderation,
   workingDay.desktop,

@@ -6,7 +6,14 @@ use chat_features::FeatureLevel;
 use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
-AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction, Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UserModes, VapidKey, UnusedFile, ProviderProfile, UsernameHash,
+        AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand,
+        ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction,
+        Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage,
+        HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind,
+        MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount,
+        NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, ProviderProfile,
+        PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UnusedFile, UserModes,
+        UsernameHash, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},

@@ -315,7 +315,10 @@ impl ChannelCommand {
     pub(super) fn required_feature(&self) -> Option<Feature> {
         match self {
             Self::AsServerOperator(command)
-                if matches!(command.required_feature(), Some(Feature::ArchivedChannels | Feature::TopicHistory)) =>
+                if matches!(
+                    command.required_feature(),
+                    Some(Feature::ArchivedChannels | Feature::TopicHistory)
+                ) =>
             {
                 command.required_feature()
             }

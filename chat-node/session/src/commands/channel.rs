@@ -156,7 +156,10 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
             continue;
         }
         let shard = cx.room.replicas.shard_of(&name);
-        let (prefix, real_name) = (Arc::clone(&user.prefix), cx.room.replicas.directory().real_name_of(cx.identity.user).to_owned());
+        let (prefix, real_name) = (
+            Arc::clone(&user.prefix),
+            cx.room.replicas.directory().real_name_of(cx.identity.user).to_owned(),
+        );
         let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
         let directory = cx.room.replicas.directory();
         let address = directory.hidden_address(cx.identity.user);

@@ -51,6 +51,11 @@ export class ChatNode {
     return this.#folder;
   }
 
+  /** The node's data directory. */
+  get dataDirectory() {
+    return path.join(this.#folder, 'data');
+  }
+
   /** Starts it and waits until it is ready. A restart uses the same addresses. */
   async start(config = {}, environment = {}) {
     this.#config = config;
@@ -60,7 +65,7 @@ export class ChatNode {
     // JSON is YAML as well.
     const file = path.join(this.#folder, 'node.yaml');
     fs.writeFileSync(file, JSON.stringify(config));
-    const node = start(this.#program, ['--config', file, '--data', path.join(this.#folder, 'data'), ...flags], {
+    const node = start(this.#program, ['--config', file, '--data', this.dataDirectory, ...flags], {
       cwd: this.#folder,
       env: { ...process.env, NO_COLOR: '1', ...environment },
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -87,8 +92,12 @@ export class ChatNode {
   /** Restarts the node with the same configuration, and with a clock that is ahead of the host's. */
   async restartWithClockOffset(seconds) {
     await this.stop('SIGTERM');
-    const environment = { LD_PRELOAD: LIBFAKETIME, FAKETIME: `+${seconds}`, FAKETIME_DONT_FAKE_MONOTONIC: '1' };
-    await this.start(this.#config, environment);
+    await this.startWithFakeClock(this.#config, { FAKETIME: `+${seconds}` });
+  }
+
+  /** Starts the node with libfaketime. `settings` are the library's environment variables. */
+  async startWithFakeClock(config, settings) {
+    await this.start(config, { LD_PRELOAD: LIBFAKETIME, FAKETIME_DONT_FAKE_MONOTONIC: '1', ...settings });
     const { pid } = this.#process.child;
     if (!fs.readFileSync(`/proc/${pid}/maps`, 'utf8').includes('libfaketime')) {
       throw new Error('the chat node did not load libfaketime. Install it: apt-get install --yes faketime');

@@ -73,8 +73,9 @@ export function formatMarkdown(transcript) {
 }
 
 /** @param {Shown} change */
-function formatTopicChange({ time, from = '', account, topic = '' }) {
-  const byline = account && account !== from ? `${from} (account ${account})` : from;
+function formatTopicChange({ time, from = '', displayName, account, topic = '' }) {
+  const author = nameLabel(from, displayName);
+  const byline = account && account !== from ? `${author} (account ${account})` : author;
   const heading = `### ${formatTime(time)} · ${escapeText(byline)}`;
   return topic === '' ? `\n${heading} cleared the topic\n` : `\n${heading} set the topic\n\n> ${formatTopic(topic)}\n`;
 }
@@ -92,7 +93,8 @@ function formatTopic(topic) {
  * @param {Shown | undefined} parent The message that it replies to, if that is in the transcript.
  * @param {string} fileHost
  */
-function formatEntry({ time, from = '', displayName, account, bot, kind, text = '', versions, about, reactions = [] }, parent, fileHost) {
+function formatEntry(message, parent, fileHost) {
+  const { time, from = '', displayName, account, bot, kind, text = '', versions, about, reactions = [] } = message;
   const notes = [
     account && account !== from && `account ${account}`,
     bot && 'bot',

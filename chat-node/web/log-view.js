@@ -12,6 +12,8 @@ const NEAR_BOTTOM_PX = 60;
 const NEAR_TOP_PX = 300;
 const MAX_ANCHORS = 6;
 const DAY_CHECK_MS = 30_000;
+/** More unread messages take several pages of history, and each page would move the “New” divider. */
+const MAX_UNREAD_TO_FOLLOW_MARKER = 200;
 
 export class LogView {
   #chat;
@@ -26,6 +28,8 @@ export class LogView {
   #scrollPositions = new Map();
   #drawnKey = null;
   #drawnBuffer = null;
+  /** The conversations at the previous `render`, which still have the unread count of one that is being opened. */
+  #previousBuffers = new Map();
   #atBottom = true;
   #knownHeight = 0;
   #newBelow = 0;
@@ -57,6 +61,8 @@ export class LogView {
     const excerpt = state.excerpt?.items.length > 0 ? state.excerpt : null;
     const day = new Date().toDateString();
     const switched = state.active !== this.#drawnKey;
+    const unreadCount = this.#previousBuffers.get(state.active)?.unread ?? 0;
+    this.#previousBuffers = state.buffers;
     const isSame = buffer === this.#drawnBuffer && excerpt === this.#drawnExcerpt && day === this.#drawnDay;
     this.#previews.noteState(state);
     const havePreviewsChanged = this.#previews.revision !== this.#drawnPreviewRevision;
@@ -64,7 +70,7 @@ export class LogView {
     if (!switched && isSame && !havePreviewsChanged && state.jump === this.#doneJump) return this.#reportPosition();
     const addsOldRows = this.#drawnBuffer?.loading === 'before' || Boolean(this.#drawnBuffer?.reloading);
     this.#log.setAttribute('aria-busy', String(switched || addsOldRows || excerpt !== this.#drawnExcerpt));
-    if (switched) this.#leaveConversation(state);
+    if (switched) this.#leaveConversation(state, unreadCount);
     const anchors = switched || this.#atBottom ? [] : this.#visibleAnchors();
     if (
       switched ||
@@ -104,6 +110,7 @@ export class LogView {
     this.#rows.replaceChildren();
     this.#drawnRows.clear();
     this.#scrollPositions.clear();
+    this.#previousBuffers = new Map();
     this.#drawnKey = null;
     this.#drawnBuffer = null;
     this.#drawnExcerpt = null;
@@ -170,7 +177,8 @@ export class LogView {
     if (kept) this.#log.scrollTop = this.#drawnRows.get(kept.key).element.offsetTop - kept.offset;
   }
 
-  #leaveConversation(state) {
+  /** `unreadCount` is that of the conversation that is being opened. */
+  #leaveConversation(state, unreadCount) {
     const position = this.#atBottom || this.#drawnExcerpt ? null : this.#log.scrollTop;
     if (this.#drawnKey !== null) this.#scrollPositions.set(this.#drawnKey, position);
     for (const key of this.#scrollPositions.keys()) if (!state.buffers.has(key)) this.#scrollPositions.delete(key);
@@ -178,8 +186,8 @@ export class LogView {
     this.#drawnRows.clear();
     this.#drawnExcerpt = null;
     this.#newBelow = 0;
-    // The first conversation of a visit stays at its newest message, and a button leads to the divider.
-    this.#followsMarker = this.#drawnKey !== null;
+    // The first conversation of a visit, and a long backlog, stay at the newest message. A button leads to the divider.
+    this.#followsMarker = this.#drawnKey !== null && unreadCount <= MAX_UNREAD_TO_FOLLOW_MARKER;
   }
 
   #restoreScroll(buffer) {

@@ -247,7 +247,10 @@ function clearIfForgotten() {
 /** Adapts the login form to the room. */
 function prepareLogin({ channels, identityProvider, accountRequired, registrationClosed, hasTls, refusesPage }) {
   isRefused = refusesPage;
-  if (accountRequired) byId('door-lead').textContent = 'Sign in to continue.';
+  if (accountRequired) {
+    byId('door-lead').textContent = 'Sign in to continue.';
+    byId('nick-hint').textContent = 'The name of your account';
+  }
   if (channels.length > 0) proposedChannels = channels.slice(0, MAX_PROPOSED_CHANNELS).join(', ');
   chat.takesPasswords = IS_ENCRYPTED || !hasTls;
   if (!chat.takesPasswords) {

@@ -12,6 +12,8 @@ import { SidebarPointers } from './unread/sidebar-pointers.js';
 import { unreadLabel } from './unread/unread.js';
 
 const BANNER_AFTER_MS = 1_200;
+/** A longer number would be wider than the menu button. */
+const MAX_MENU_BADGE_COUNT = 99;
 const PHASES = {
   idle: 'Not connected',
   connecting: 'Connecting…',
@@ -194,7 +196,8 @@ export class View {
 /** Marks the menu button of a phone: with the number of items for the user, or with a dot for other unread ones. */
 function drawMenuBadge(mentions, hasUnread) {
   byId('menu-badge').hidden = mentions === 0 && !hasUnread;
-  setText(byId('menu-badge'), mentions > 0 ? unreadLabel({ unread: mentions }) : '');
+  const count = mentions > MAX_MENU_BADGE_COUNT ? `${MAX_MENU_BADGE_COUNT}+` : String(mentions);
+  setText(byId('menu-badge'), mentions > 0 ? count : '');
   const summary = mentions > 0 ? `, ${mentions} for you` : hasUnread ? ', unread messages' : '';
   byId('open-sidebar').setAttribute('aria-label', `Conversations${summary}`);
 }

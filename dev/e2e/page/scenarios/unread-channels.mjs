@@ -5,7 +5,8 @@ import assert from 'node:assert/strict';
 
 import { inspect } from '../accessibility.mjs';
 import { PASSWORD, registered, submitPassword } from '../account.mjs';
-import { becomes, flood, hasBadge, isInView, push, reads, settle, withoutRateLimit } from '../messages.mjs';
+import { overflow } from '../layout.mjs';
+import { becomes, flood, hasBadge, isInView, push, reads, rowOf, settle, withoutRateLimit } from '../messages.mjs';
 
 export const name = 'unread-channels';
 export const title = 'with 100 unread channels, a mention and a direct message are pointed to';
@@ -28,7 +29,7 @@ export async function play(world) {
   await ada.hears(/^ERROR/);
   for (const channel of CHANNELS) bert.send(`PRIVMSG ${channel} :disk full, says \`@ada\``);
   await flood(bert, STORM, ['@ada look at this', ...alerts(1_300)]);
-  await flood(bert, OPEN, alerts(80));
+  await flood(bert, OPEN, ['@ada first', '@ada second', ...alerts(80)]);
   await flood(bert, 'ada', ['are you there?']);
   await world.node.stop('SIGTERM');
   await world.node.start(CONFIG);
@@ -37,6 +38,8 @@ export async function play(world) {
   await reads(phone, '#menu-badge', '2');
   await isInView(phone, '.row.message:last-child');
   await isInView(phone, '#to-new');
+  await isInView(phone, '#to-mention');
+  assert.deepEqual(await overflow(phone.page, 360), []);
   await world.picture(phone, 'phone');
   await push(phone, '#open-sidebar');
   await isPointedTo(phone, 'below', `Go to ${STORM}, 1 for you, and 1 more conversation`);
@@ -54,6 +57,9 @@ export async function play(world) {
   await isPointedTo(laptop, 'below', `Go to ${STORM}, 1 for you`);
   await push(laptop, '#pointer-below');
   await laptop.sees('alert 1299');
+  // A long backlog stays at its newest message while the earlier ones load.
+  await laptop.sees('alert 500');
+  await isInView(laptop, await rowOf(laptop, 'alert 1299'));
   await world.picture(laptop, 'storm');
   await push(laptop, '#to-mention');
   await isInView(laptop, '.row.mention');

@@ -110,8 +110,10 @@ class Shift {
     await push(this.#user, '#enter-button');
     this.#record('sign-in, until all unread counts', startedAt, await this.#timeWhenCounted());
     await this.#review('signed-in');
+    await this.#waitUntilIdle();
     await this.#showSidebar();
     await this.#measure('open #alerts after three days', () => this.#pushTab('#alerts'), '.row.hook');
+    await this.#recordDownloadSize('open #alerts after three days');
     await this.#review('unread-alerts');
   }
 
@@ -281,6 +283,11 @@ class Shift {
    * @param {string} label
    */
   async #recordDownloadSize(label) {
+    this.results.set(`${label}, kB`, (await this.#waitUntilIdle()) / 1000);
+  }
+
+  /** Returns the number of bytes that the page has received since the previous call. */
+  async #waitUntilIdle() {
     let bytes = 0;
     await until('the page has stopped loading', async () => {
       await sleep(IDLE_MS);
@@ -288,7 +295,7 @@ class Shift {
       bytes += bytesDown;
       return bytesDown === 0;
     });
-    this.results.set(`${label}, kB`, bytes / 1000);
+    return bytes;
   }
 
   /**

@@ -20,6 +20,7 @@ const NAMED_ROLES = new Set([
 
 /** Returns `{ names, faults }`: the names of all visible controls, and descriptions of the faults. */
 export async function inspect(page) {
+  const reachableBefore = await page.ask(reachableControls);
   const { nodes } = await page.call('Accessibility.getFullAXTree');
   const controls = nodes
     .filter(({ ignored, role }) => !ignored && NAMED_ROLES.has(role.value))
@@ -36,7 +37,8 @@ export async function inspect(page) {
   // The filter above misses a control that has no role in the accessibility tree: compare the
   // counts.
   const seen = controls.length;
-  const reachable = await page.ask(reachableControls);
+  // Controls can appear meanwhile, because members and history are loaded on demand.
+  const reachable = Math.min(reachableBefore, await page.ask(reachableControls));
   if (seen < reachable) faults.push(`${reachable} controls are visible, only ${seen} are in the accessibility tree`);
   return { names: controls.map(({ name }) => name), faults };
 }

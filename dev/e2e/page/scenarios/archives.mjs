@@ -47,19 +47,21 @@ export const archives = {
 
     await ada.say('/search fault3x');
     await page.click('#search-results .hit');
-    await ada.isIn('#inc-3');
+    await reads(ada, '#talk-name', '#inc-3');
     await ada.sees('the cause was fault3x');
 
-    await page.click('#open-archives');
-    await reads(ada, '#archives-note', `${EARLIER_INCIDENTS} channels, newest first`);
-    await review(world, ada, 'list');
-    await page.click('#archives-more');
-    await becomes(ada, 'the listed channels', EARLIER_INCIDENTS, () => document.querySelectorAll('#archives-list li').length);
-    await page.write('#archives-query', 'REGION 42');
-    await reads(ada, '#archives-list .option-name', '#inc-42');
-    await page.click('#archives-list button');
-    await ada.sees('the cause was fault42x');
-    await reads(ada, '#archived-reopen:not([hidden])');
-    await review(world, ada, 'read');
+    const gus = await world.joined('gus', '#lobby', { width: 360, height: 700, phone: true, dark: true });
+    await gus.page.click('#open-sidebar');
+    await gus.page.click('#open-archives');
+    await reads(gus, '#archives-note', `${EARLIER_INCIDENTS} channels, newest first`);
+    await review(world, gus, 'list');
+    await gus.page.click('#archives-more');
+    await becomes(gus, 'the listed channels', EARLIER_INCIDENTS, () => document.querySelectorAll('#archives-list li').length);
+    await gus.page.write('#archives-query', 'REGION 42');
+    await reads(gus, '#archives-list .option-name', '#inc-42');
+    await gus.page.click('#archives-list button');
+    await gus.sees('the cause was fault42x');
+    await reads(gus, '#archived-reopen:not([hidden])');
+    await review(world, gus, 'read');
   },
 };

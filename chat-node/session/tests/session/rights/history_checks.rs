@@ -106,7 +106,7 @@ impl Run {
             let counts = self.clients.ask(device, &format!("UNREAD {target}"));
             let is_counted = contains_line(&counts, "UNREAD", &[target]);
             require(
-                is_counted == allowed.is_some(),
+                is_counted == self.model.channel_history(device, target).is_some(),
                 "members get a channel's unread count, and only they",
                 || format!("{device:?} expected {allowed:?} in {target}"),
             )?;

@@ -64,7 +64,8 @@ impl NodeHistory {
         }
         let mut found: Vec<_> = found.records.iter().map(|(_, record)| record.at).collect();
         found.sort_unstable();
-        let matching = retained.iter().filter(|record| text_of(record).starts_with(phrase));
+        let matching =
+            retained.iter().filter(|record| record.is_text() && text_of(record).starts_with(phrase));
         let matching: Vec<_> = matching.map(|record| record.at).collect();
         let expected = &matching[matching.len().saturating_sub(limit)..];
         ensure!(

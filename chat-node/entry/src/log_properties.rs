@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::{
-    command::{ChannelCommand, Command, CommonCommand, DirectoryCommand},
+    command::{ChannelCommand, Command, CommonCommand, DirectoryCommand, FileCommand},
     deletions::{Deletion, DeletionTarget},
     entry::Request,
 };
@@ -35,9 +35,9 @@ impl Command {
 
     /// Returns whether the command must be committed even if the disk is full.
     ///
-    /// These are the commands that free space, register or drop a node, or clean up sessions and users. They
-    /// cannot fill the disk further without bound, because there is only a limited number of things to clean
-    /// up.
+    /// These are the commands that free space, register or drop a node, or clean up sessions, users and files.
+    /// They cannot fill the disk further without bound, because there is only a limited number of things to
+    /// clean up.
     pub fn is_essential(&self) -> bool {
         match self {
             _ if self.may_free_space() => true,
@@ -52,6 +52,7 @@ impl Command {
                     | DirectoryCommand::Disconnect { .. }
                     | DirectoryCommand::Expire { .. }
                     | DirectoryCommand::ReleaseNick { .. }
+                    | DirectoryCommand::File(FileCommand::MarkDeleted { .. })
             ),
             Self::Channel(command) => matches!(
                 command,

@@ -80,5 +80,7 @@ fn check_file_command(room: &RoomView, command: &FileCommand) -> FileCommandResu
         room.replicas.directory().files().check_quotas(reservation).map_err(FileCommandError::Refused)?;
         room.room_full_reason().map_or(Ok(()), unavailable)?;
     }
-    room.read_only.as_deref().map_or(Ok(()), unavailable)
+    // The files may be what fills the log's disk, and a cleanup deletes none that it could not mark.
+    let is_essential = matches!(command, FileCommand::MarkDeleted { .. });
+    room.read_only.as_deref().filter(|_| !is_essential).map_or(Ok(()), unavailable)
 }

@@ -181,11 +181,20 @@ fn exclude_shared_files(
 /// Marks the files as deleted, except for those that were claimed since the scan. Returns the files whose content may
 /// be deleted. Without [`Feature::FileClaims`], nothing is marked and all files are returned.
 async fn mark_deleted(shared_state: &SharedState, files: &[UnusedFile]) -> Result<Vec<FileId>, String> {
-    let mut ids: Vec<FileId> = files.iter().map(|file| file.id).collect();
+    let ids: Vec<FileId> = files.iter().map(|file| file.id).collect();
     if !shared_state.state_summary().feature_level.supports(Feature::FileClaims) {
         return Ok(ids);
     }
+    // The command may use the reserve of a full disk, so a retried cleanup must not repeat it.
+    if retain_marked(shared_state, ids.clone()).await? == ids {
+        return Ok(ids);
+    }
     commit(shared_state, FileCommand::MarkDeleted { files: files.to_vec() }).await?;
+    retain_marked(shared_state, ids).await
+}
+
+/// Returns the files in `ids` that are marked as deleted.
+async fn retain_marked(shared_state: &SharedState, mut ids: Vec<FileId>) -> Result<Vec<FileId>, String> {
     let marked = shared_state.worker_pool.call(move |worker, _| {
         ids.retain(|id| worker.directory().files().uploader_of_deleted(*id).is_some());
         ids

@@ -3,7 +3,7 @@
 use chat_features::FeatureLevel;
 use chat_session::{ConnectionId, FileHost};
 use chat_state::{
-    command::{FileCommand, FileId, FileOwner, FileReservation, UnusedFile},
+    command::{Command, DirectoryCommand, FileCommand, FileId, FileOwner, FileReservation, UnusedFile},
     ids::AccountNumber,
     settings::Settings,
 };
@@ -105,6 +105,16 @@ fn a_message_that_loses_the_race_is_rejected_in_order() {
     assert!(failure.contains(&format!("FAIL PRIVMSG FILE_DELETED 7 {FILE} :")), "{failure}");
     assert!(echo.ends_with(":next"), "{echo}");
     assert!(!fixture.room.run(fixture.ben, &[]).contains("graph.png"));
+}
+
+#[test]
+fn a_cleanup_can_delete_the_files_that_fill_the_disk() {
+    let mut fixture = Fixture::new();
+    fixture.room.worker.set_read_only(Some("the disk is full".to_owned()));
+    let deletion = fixture.scan();
+    assert!(Command::Directory(DirectoryCommand::File(deletion.clone())).is_essential());
+    fixture.commit(deletion);
+    assert!(fixture.is_deleted());
 }
 
 #[test]

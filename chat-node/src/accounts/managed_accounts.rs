@@ -42,7 +42,7 @@ enum AccountFileError {
     Blank,
     /// The file cannot be read or is invalid. Its account is left unchanged.
     Unreadable(String),
-    /// The file's name is not a nick, and gives the name of the account that the contained file defines.
+    /// The file's name is not a nick, and its derived nick belongs to the file with the given name.
     NameTaken(String),
 }
 

@@ -18,7 +18,7 @@ use crate::{
 
 const BATCH_TYPE: &str = "chatroom.dev/archives";
 
-/// Maximum number of channels in one response. So many lines fit into the smallest output buffer.
+/// Maximum number of channels in one response. A full response fits into the smallest output buffer.
 pub(super) const ARCHIVES_PER_PAGE: usize = 50;
 
 /// Maximum number of channels whose settings one log command removes. It bounds the size of the command.

@@ -142,10 +142,10 @@ impl Delivery {
                 clients.send_to_channel(room, shard, event, *channel, reply_target, &body);
                 match auditorium {
                     Some(auditorium) if !is_new => {
-                        announce_newly_unranked(room, clients, auditorium, &changes)
+                        announce_newly_unranked(room, clients, auditorium, &changes);
                     }
                     Some(auditorium) if !auditorium.is_large() => {
-                        announce_on_demand(room, clients, auditorium, None)
+                        announce_on_demand(room, clients, auditorium, None);
                     }
                     _ => {}
                 }

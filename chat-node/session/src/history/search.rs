@@ -118,8 +118,8 @@ pub(crate) fn complete_search(
     Some(id)
 }
 
-/// Returns the name and history of each of the user's conversations and readable archives. If `target` is given, returns only
-/// the conversation with that name.
+/// Returns the name and history of each of the user's conversations and readable archives. If `target` is given,
+/// returns only the conversation with that name.
 ///
 /// Returns `None` if the user has no conversation named `target`.
 fn searchable_conversations<'a>(

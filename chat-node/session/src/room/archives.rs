@@ -10,8 +10,8 @@ use chat_state::{
 
 use crate::room::{RoomView, conversations::ReadableConversation, replicas::Replicas};
 
-/// Maximum number of bans and exceptions that one scan of all archives matches in channels that are strange to the
-/// user. Matching them takes a few milliseconds, and blocks the worker. The scan skips further such channels, which
+/// Maximum number of bans and exceptions that one scan of all archives matches in channels to which the user never
+/// belonged. Matching them takes a few milliseconds, and blocks the worker. The scan skips further such channels, which
 /// can still be opened by name.
 const MAX_MASKS_PER_SCAN: usize = 20_000;
 

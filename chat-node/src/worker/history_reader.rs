@@ -37,7 +37,8 @@ const SEARCH_SOFT_TIMEOUT: Duration = Duration::from_millis(150);
 /// Number of threads that count unread messages. They are separate, because clients wait for the counts while they
 /// load the open conversation.
 const UNREAD_THREADS: usize = 2;
-/// Time after which a count stops and reports what it has found. The client can then request the rest.
+/// Time after which a count of several conversations stops and reports what it has found. The client can then request
+/// the unfinished conversations.
 const UNREAD_SOFT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const UNREAD_QUEUE_TEXT: &str = "Too many clients are waiting for their unread counts. Try again later";
@@ -134,13 +135,14 @@ fn count_unread(store: &SegmentStore, job: UnreadJob, queued: Instant) -> Unread
     if queued.elapsed() >= JOB_TIMEOUT {
         return job.reject(UNREAD_QUEUE_TEXT);
     }
-    job.run(&StoredMessages { store, started_at: Instant::now() })
+    let timeout = if job.is_indivisible() { JOB_TIMEOUT } else { UNREAD_SOFT_TIMEOUT };
+    job.run(&StoredMessages { store, deadline: Instant::now() + timeout })
 }
 
 /// The messages that one count of unread messages examines.
 struct StoredMessages<'a> {
     store: &'a SegmentStore,
-    started_at: Instant,
+    deadline: Instant,
 }
 
 impl UnreadSource for StoredMessages<'_> {
@@ -156,7 +158,7 @@ impl UnreadSource for StoredMessages<'_> {
     }
 
     fn has_timed_out(&self) -> bool {
-        self.started_at.elapsed() >= UNREAD_SOFT_TIMEOUT
+        Instant::now() >= self.deadline
     }
 }
 

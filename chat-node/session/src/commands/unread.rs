@@ -62,6 +62,8 @@ pub(crate) fn handle_unread(
         conversations.retain(|(name, _)| targets.iter().any(|target| casemap::eq_ignore_case(target, name)));
     }
     conversations.truncate(max_listed);
+    // Direct conversations are counted first, because every message in them is for the user.
+    conversations.sort_by_key(|(target, _)| name::is_channel_target(target));
 
     let tallies = conversations.into_iter().map(|conversation| {
         let client_marker = client_markers.get(&*casemap::fold(conversation.0)).copied();

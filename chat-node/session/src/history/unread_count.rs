@@ -20,6 +20,8 @@ const MAX_COST: usize = 50_000;
 const TEXT_BYTES_PER_COST: usize = 512;
 /// Cost of reading the message to which a reply refers, which may decompress a whole block.
 const PARENT_LOOKUP_COST: usize = 100;
+/// The first page is short, so that every conversation has had a turn if the count times out.
+const FIRST_PAGE_MESSAGES: usize = 50;
 const MAX_PAGE_MESSAGES: usize = 500;
 /// Number of addressing messages whose position is reported for each conversation.
 const MAX_LISTED_MESSAGES: usize = 5;
@@ -134,14 +136,16 @@ impl Tally {
 /// Completes `tallies` as far as the budget allows, and returns the cost.
 pub(super) fn count_unread(reader: &Reader, tallies: &mut [Tally], source: &impl UnreadSource) -> usize {
     let mut counter = Counter { reader, folded_names: reader.folded_names(), source, cost: 0 };
+    let mut max_page = FIRST_PAGE_MESSAGES;
     while counter.can_continue() {
         let unfinished: Vec<_> = tallies.iter_mut().filter(|tally| tally.remaining.is_some()).collect();
         let Some(share) = (MAX_COST - counter.cost).checked_div(unfinished.len()) else { break };
         for tally in unfinished {
             if counter.can_continue() {
-                counter.count_page(tally, share.clamp(1, MAX_PAGE_MESSAGES));
+                counter.count_page(tally, share.clamp(1, max_page));
             }
         }
+        max_page = MAX_PAGE_MESSAGES;
     }
     for tally in tallies {
         counter.resolve_replies(tally);

@@ -41,6 +41,11 @@ pub struct UnreadJobResult {
 }
 
 impl UnreadJob {
+    /// Returns whether the job counts only one conversation, so that the client cannot ask for less.
+    pub fn is_indivisible(&self) -> bool {
+        self.tallies.len() == 1
+    }
+
     pub fn run(mut self, source: &impl UnreadSource) -> UnreadJobResult {
         let cost = count_unread(&self.reader, &mut self.tallies, source);
         UnreadJobResult { connection: self.connection, number: self.number, cost, tallies: Ok(self.tallies) }

@@ -44,6 +44,12 @@ impl Mentions {
         mentions
     }
 
+    /// Returns `false` if `message` certainly mentions neither `@channel` nor one of `folded_names`. This takes a
+    /// fraction of the time that finding the mentions in a text takes.
+    pub(crate) fn may_address(message: &Message, folded_names: &[String]) -> bool {
+        Tags::from_raw(&message.tags).get(MENTIONS_TAG).is_some() || may_contain(&message.text, folded_names)
+    }
+
     /// Finds the mentions in the stored text of a message or an action.
     pub(crate) fn find(text: &str) -> Self {
         let mut mentions = Self::default();
@@ -64,6 +70,17 @@ impl Mentions {
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.words.iter().map(String::as_str)
     }
+}
+
+/// Returns `false` if neither `channel` nor one of `folded_names` can be a word of a stored text.
+fn may_contain(text: &str, folded_names: &[String]) -> bool {
+    // Control codes may split a word, and full-width letters count as ASCII. In UTF-8, the C1 control codes start with
+    // the byte 0xc2, and the full-width letters with 0xef.
+    if text.as_bytes().iter().any(|byte| matches!(byte, 0x00..=0x09 | 0x0b..=0x1f | 0x7f | 0xc2 | 0xef)) {
+        return true;
+    }
+    let text = text.to_ascii_lowercase();
+    text.contains("channel") || folded_names.iter().any(|name| text.contains(name))
 }
 
 /// A case-folded word that may be a name.
@@ -151,6 +168,10 @@ mod tests {
             let found: Vec<_> =
                 results.into_iter().filter_map(|(key, is_found)| is_found.then_some(key)).collect();
             assert_eq!(found, case.mentions, "{:?}", case.text);
+            if has_name || mentions.channel {
+                let names: Vec<_> = case.names.iter().map(|name| name.to_ascii_lowercase()).collect();
+                assert!(may_contain(&case.text, &names), "{:?}", case.text);
+            }
         }
     }
 

@@ -37,6 +37,9 @@ pub(super) enum Broadcast {
 /// Returns whether a stored message mentions a user who was not connected when it was sent: by one of `folded_names`,
 /// or with `@channel`.
 pub(crate) fn mentions_absent_user(target: &Target, message: &Message, folded_names: &[String]) -> bool {
+    if !Mentions::may_address(message, folded_names) {
+        return false;
+    }
     let mentions = Mentions::of(message);
     let can_broadcast = matches!(target, Target::Channel { .. })
         && Tags::from_raw(&message.tags).get(NO_BROADCAST_TAG).is_none();

@@ -80,8 +80,10 @@ export class Archives {
    * @param {Line} line
    */
   noteArchived({ params: [, , name = '', text = ''] }) {
-    const { dispatch, now } = this.#session;
+    const { state, dispatch, note, now } = this.#session;
+    const hasUnreadMention = state().active !== keyOf(name) && Boolean(state().buffers.get(keyOf(name))?.mentions);
     dispatch({ type: 'archived', name });
+    if (hasUnreadMention) note('info', `${name} was archived with unread messages for you. To read them, type /join ${name}`);
     dispatch({ type: 'note', key: SERVER, kind: 'info', text, now: now() });
   }
 

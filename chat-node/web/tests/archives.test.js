@@ -49,6 +49,12 @@ test('a channel that is archived while it is open stays readable until the user 
   assert.equal(page.buffer('#inc'), undefined);
 });
 
+test('an unread mention in a channel that is archived is pointed out', () => {
+  const page = inChannels('#team', '#inc');
+  page.deliver('@msgid=1.0-5 :bea!b@h PRIVMSG #inc :ann: please write the report', ...ARCHIVED);
+  assert.match(page.texts('#team').at(-1), /#inc was archived with unread messages for you/);
+});
+
 test('an unsent message keeps its archived channel in the list', () => {
   const page = inChannels('#inc', '#team');
   page.chat.submit('one more thing');

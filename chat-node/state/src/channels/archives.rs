@@ -1,8 +1,8 @@
 //! Archived channels, which are read-only and have no members.
 //!
 //! An archived channel is a kept channel whose modes, lists and registration no longer change. It can be read by the
-//! users who could join it if it were open. The archive records the former members, because their membership is what
-//! let some of them in. `docs/rights.md` describes the rules.
+//! users who were in it when it was archived, and by those who could join it if it were open.
+//! `docs/rights.md` describes the rules.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     channels::{Authority, Channel, ChannelShard, Member, account_channels::JoinExemptions},
     command::{
-        ActingAccount, ChannelCommand, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank, Period,
+        ActingAccount, ChannelCommand, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank,
+        NamedAccount, Period,
     },
     event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
@@ -40,7 +41,7 @@ pub struct Archive {
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 struct FormerMember {
-    /// Whether the member was in the channel when it was archived, and could therefore read it whatever its modes.
+    /// Whether the member was in the channel when it was archived, and could therefore read it whatever its modes and bans.
     was_present: bool,
     rank: Option<MemberRank>,
     /// What the member may bypass when joining the reopened channel.
@@ -149,30 +150,22 @@ impl ChannelShard {
         let Some(archive) = self.archive(channel.id) else { return false };
         let (user, account) = (reader.user, reader.account.as_ref());
         let rank = self.effective_rank(channel, user, account);
-        if rank >= Some(MemberRank::Operator) {
+        let former = archive.former_member(user, account);
+        if rank >= Some(MemberRank::Operator) || former.is_some_and(|former| former.was_present) {
             return true;
         }
         // Anybody who knows the name can join a secret channel, but not unnoticed.
         if channel.has(ChannelFlag::Secret) && !self.is_known_to_archive(channel, reader) {
             return false;
         }
-        let former = archive.former_member(user, account);
         let entrant = account.map(|account| JoiningAccount {
             account: account.number,
             rank,
             previous_owner_period: reader.previous_owner_period,
         });
         let subject = self.mask_subject(&reader.prefix, Some(&reader.identity));
-        let exemptions = match former {
-            Some(FormerMember { was_present: true, .. }) => JoinExemptions::ALL,
-            Some(former) => former.exemptions,
-            None => JoinExemptions::default(),
-        };
-        match self.check_admission(channel, (user, &subject), exemptions, entrant) {
-            Ok(()) => true,
-            Err(Refusal::NeedsAccount) => former.is_some(),
-            Err(_) => false,
-        }
+        let exemptions = former.map(|former| former.exemptions).unwrap_or_default();
+        self.check_admission(channel, (user, &subject), exemptions, entrant).is_ok()
     }
 
     /// Rejects a user's command that would change an archived channel.
@@ -276,16 +269,14 @@ impl ChannelShard {
         }
         self.restore_from_archive(channel);
         // The requester joins next, and must get in as an operator even without an entry in the access list.
+        // An invitation overrides `+i` and the existing bans.
         let registered_rank = account.and_then(|account| self.registration(channel)?.rank_of(&account.id));
         if authority == Authority::Member && registered_rank < Some(MemberRank::Operator) {
             let number = account.map(|account| account.number);
             self.save_rank_for_rejoin(channel, prefix, number, MemberRank::Operator);
-            if let Some(number) = number {
-                self.add_account_channel(number, channel, JoinExemptions::ALL);
-            } else {
-                let _ =
-                    self.add_invitation(channel, user, Invitee { prefix: Arc::clone(prefix), account: None });
-            }
+            let account = account
+                .map(|account| NamedAccount { number: account.number, name: Arc::clone(&account.id.name) });
+            let _ = self.add_invitation(channel, user, Invitee { prefix: Arc::clone(prefix), account });
         }
         Ok(EventKind::ChannelReopened { channel, prefix: Arc::clone(prefix) })
     }

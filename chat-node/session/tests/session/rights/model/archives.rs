@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{JoinRestriction, MessageNumber, Model, Presence, PresenceId, Right, User, join::Channel};
+use super::{
+    MessageNumber, Model, Presence, PresenceId, Right, User,
+    join::{Channel, Invitation},
+};
 use crate::rights::steps::{DECLARED, Device, Name, Rank};
 
 /// The users who were in a channel when it was archived, each with its rank.
@@ -55,17 +58,17 @@ impl Model {
 
     /// Reopens a channel. Its accounts get it back, and the requester joins it.
     pub(super) fn reopen(&mut self, presence: PresenceId, name: Name) -> Option<()> {
-        let user = self.presences[&presence].user;
+        let Presence { user, nick, .. } = self.presences[&presence];
+        let at = self.next_number();
         let channel = self.channels.get_mut(name)?;
         if !channel.is_archived() || channel.rank_without_membership(user) < Some(Rank::Op) {
             return Some(());
         }
         let listed_rank = channel.access.get(&user).copied();
         if listed_rank < Some(Rank::Op) {
-            // Unspecified: a former operator who is a guest, may be banned, or has a lower rank in the access list.
-            (self.accounts.contains_key(&user) && channel.bans.is_empty() && listed_rank.is_none())
-                .then_some(())?;
-            channel.passes().for_each(|passes| passes.extend([user]));
+            // Unspecified: a former operator who is a guest, or has a lower rank in the access list.
+            (self.accounts.contains_key(&user) && listed_rank.is_none()).then_some(())?;
+            channel.invitations.insert(user, Invitation { at, nick });
         }
         channel.former_members = None;
         for account in &channel.joined_accounts {
@@ -92,13 +95,10 @@ impl Model {
         let channel = self.channels.get(name).filter(|channel| channel.is_archived())?;
         let presence @ Presence { user, .. } = self.presence_of(device);
         let is_bypassed = |obstacle| {
-            let is_ban = matches!(obstacle, JoinRestriction::Ban | JoinRestriction::OlderBan);
-            (channel.was_member(user) && !is_ban)
-                || Right::ALL
-                    .into_iter()
-                    .any(|right| channel.has(presence, right) && right.bypasses(obstacle))
+            Right::ALL.into_iter().any(|right| channel.has(presence, right) && right.bypasses(obstacle))
         };
-        let may_read = channel.rank_without_membership(user) >= Some(Rank::Op)
+        let may_read = channel.was_member(user)
+            || channel.rank_without_membership(user) >= Some(Rank::Op)
             || channel.obstacles(presence, self.account_name(user), None).into_iter().all(is_bypassed);
         may_read.then(|| channel.history.iter().copied().filter(|number| self.is_shown(*number)).collect())
     }

@@ -4,6 +4,7 @@
 //! Every lookahead stops where the next construct of its kind could start, which keeps the time linear.
 
 use chat_protocol::name::is_valid_nick;
+use contract::account_names::configured_account;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 pub(super) const BOLD: &str = "\x02";
@@ -342,6 +343,9 @@ fn parse_angle_brackets(text: &str, syntax: Syntax) -> Parsed<'_> {
             None => broadcast_name(command.trim()).map(|name| mention(name, name))?,
         },
         (sigil @ ("@" | "#"), id) if !id.is_empty() && !id.contains(' ') => {
+            // A sender may know a managed account by its key in the Secret, such as `zoe.mueller`.
+            let account = (sigil == "@" && id.contains('.')).then(|| configured_account(id));
+            let id = account.as_deref().unwrap_or(id);
             let shown = if label.is_empty() { id } else { label.trim_start_matches(sigil) };
             match sigil {
                 "@" => mention(shown, if is_user_name(id) { id } else { shown }),

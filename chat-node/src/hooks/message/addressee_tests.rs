@@ -72,6 +72,13 @@ fn a_mention_with_a_label_addresses_one_user() {
 }
 
 #[test]
+fn a_mention_of_a_name_with_dots_addresses_its_account() {
+    assert_eq!(render(&json!({"text": "<@zoe.mueller> disk"})).expect("a text").text, "@zoe-mueller disk");
+    let labelled = render(&json!({"text": "<@ann.lee|bob>"})).expect("a text");
+    assert_eq!(labelled.addressees.expect("the label is no addressee").names, "ann-lee");
+}
+
+#[test]
 fn a_mention_that_the_text_would_lack_is_appended() {
     let shown = |payload: Value| render(&payload).expect("a text").text;
     let truncated = shown(json!({"text": format!("{}<!channel> @bob ann", "log\n".repeat(200))}));

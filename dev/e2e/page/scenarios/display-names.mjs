@@ -21,6 +21,7 @@ export async function play(world) {
   await waitForManagedAccount(world, 'zoe-mueller');
 
   const zoe = await signIn(world, 'zoe.mueller', { channels: CHANNEL });
+  zoe.nick = 'zoe-mueller';
   await zoe.isIn(CHANNEL);
   await zoe.say('good morning');
   await zoe.page.click('#open-settings');
@@ -41,7 +42,7 @@ export async function play(world) {
   await submitAccountForm(wang, { name: '王伟', password: PASSWORD, repeat: PASSWORD });
   await wang.isTold('Your nick is WangWei. Use it to sign in.');
   await reads(wang, '.byline .nick', 'Zoë Müller zoe-mueller');
-  await reads(zoe, '.person-nick .display-name', 'Zoë Müller', '王伟');
+  await reads(zoe, '.person-nick .display-name', '王伟', 'Zoë Müller');
 
   // The list follows an input method's text before it is confirmed.
   await zoe.page.click('#say');
@@ -58,7 +59,8 @@ export async function play(world) {
   await wang.say('/msg zoe-mueller 你好');
   await reads(zoe, '.tab-name[data-key="wangwei"] .tab-label', `${LONG_NAME} WangWei`);
   await review(world, wang, 'direct');
-  await wang.openConversation(CHANNEL);
+  await wang.say(`/join ${CHANNEL}`);
+  await reads(wang, '#talk-name', CHANNEL);
   await wang.say('on it');
   await useTool(zoe, 'on it', 'reply');
   await zoe.say('thanks');

@@ -135,6 +135,7 @@ export class Composer {
     }
     this.#drawSubject();
     this.#files.render();
+    this.#mentions.render(state);
     this.#notes.drawTyping(buffer);
     if (isBroadcastRestricted(state) !== this.#wasBroadcastRestricted) this.#drawHint();
     const hint = this.#enter.sendsAlone ? 'send' : 'enter';

@@ -6,7 +6,7 @@ import { h, tint } from '../dom.js';
 import { byId } from '../elements.js';
 import { matchingCandidates, mentionCandidates, typedMention } from './mention-candidates.js';
 
-/** @import { Session } from '../types.js' */
+/** @import { Session, State } from '../types.js' */
 /** @import { Candidate } from './mention-candidates.js' */
 
 const MAX_OPTIONS = 6;
@@ -21,6 +21,10 @@ export class MentionList {
   /** @type {Candidate[]} */
   #options = [];
   #selected = 0;
+  /** Whether the user is typing a mention, even if nothing matches it yet. */
+  #isActive = false;
+  /** @type {unknown[]} The parts of the state from which the options were last computed. */
+  #inputs = [];
 
   /**
    * @param {Session} session
@@ -40,13 +44,27 @@ export class MentionList {
 
   /** Suggests names for the mention at the caret. In an on-demand channel, the server's matches are added later. */
   update() {
+    this.#isActive = this.#typedPrefix() !== undefined;
     this.#suggest();
     this.#search.start(this.#session.state().active, this.#typedPrefix() ?? '', () => {
       this.#suggest(this.#options[this.#selected]?.name);
     });
   }
 
+  /**
+   * Updates the options when members or their display names arrive, which takes a while after a channel is opened.
+   * @param {State} state
+   */
+  render({ buffers, active, profiles }) {
+    const buffer = buffers.get(active);
+    const inputs = [buffer?.members, buffer?.absent, profiles];
+    const hasChanged = inputs.some((input, index) => input !== this.#inputs[index]);
+    this.#inputs = inputs;
+    if (this.#isActive && hasChanged) this.#suggest(this.#options[this.#selected]?.name);
+  }
+
   close() {
+    this.#isActive = false;
     this.#search.cancel();
     this.#options = [];
     this.#draw();

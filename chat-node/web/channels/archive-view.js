@@ -137,7 +137,8 @@ function describeArchive({ archivedAt, archivedBy, mayReopen }) {
  * @param {string} filter
  */
 function summarize(total, filter) {
-  if (total > 0) return `${total.toLocaleString('en')} ${total === 1 ? 'channel' : 'channels'}, newest first`;
+  if (total > 1) return `${total.toLocaleString('en')} channels, newest first`;
+  if (total === 1) return '1 channel';
   if (filter !== '') return 'No archived channel has these words in its name or topic.';
   return 'There are no archived channels. To archive one, open it and type /archive.';
 }

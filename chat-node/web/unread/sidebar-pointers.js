@@ -15,6 +15,7 @@ export class SidebarPointers {
   #waiting = [];
   /** @type {State | undefined} */
   #drawnState;
+  #listHeight = 0;
 
   /** @param {(key: string) => void} select */
   constructor(select) {
@@ -22,7 +23,7 @@ export class SidebarPointers {
       byId(id).addEventListener('click', () => select(byId(id).dataset.key ?? ''));
     }
     this.#list.addEventListener('scroll', () => this.drawEdges(), { passive: true });
-    new ResizeObserver(() => this.drawEdges()).observe(this.#list);
+    new ResizeObserver(() => this.#handleResize()).observe(this.#list);
   }
 
   /**
@@ -63,6 +64,14 @@ export class SidebarPointers {
     const margin = placed[0]?.box.height ?? 0;
     drawPointer('pointer-above', hiddenAbove(top).length > 0 ? hiddenAbove(top + margin) : []);
     drawPointer('pointer-below', hiddenBelow(bottom).length > 0 ? hiddenBelow(bottom - margin) : []);
+  }
+
+  /** Keeps the open conversation in view when a notice below the list takes some of its height. */
+  #handleResize() {
+    const hasGrown = this.#listHeight > 0 && this.#list.clientHeight >= this.#listHeight;
+    this.#listHeight = this.#list.clientHeight;
+    if (!hasGrown) this.#list.querySelector('.current')?.scrollIntoView({ block: 'nearest' });
+    this.drawEdges();
   }
 }
 

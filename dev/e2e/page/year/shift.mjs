@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PASSWORD, waitForManagedAccount } from '../account.mjs';
 import { IrcClient } from '../irc-client.mjs';
 import { overflow } from '../layout.mjs';
-import { hasDraft, push, reads, settle } from '../messages.mjs';
+import { hasDraft, hasFocus, push, reads, settle } from '../messages.mjs';
 import { SlowLink } from '../slow-link.mjs';
 import { until } from '../wait.mjs';
 import { ARCHIVED_INCIDENTS, COLLEAGUE, ON_CALL, SPRING_SEARCH_WORD, SPRING_TOPIC_WORD } from './plan.mjs';
@@ -109,8 +109,8 @@ class Shift {
     const startedAt = Date.now();
     await push(this.#user, '#enter-button');
     this.#record('sign-in, until all unread counts', startedAt, await this.#timeWhenCounted());
-    await this.#review('signed-in');
     await this.#waitUntilIdle();
+    await this.#review('signed-in');
     await this.#showSidebar();
     await this.#measure('open #alerts after three days', () => this.#pushTab('#alerts'), '.row.hook');
     await this.#recordDownloadSize('open #alerts after three days');
@@ -159,6 +159,7 @@ class Shift {
 
   async answer() {
     await push(this.#user, '#say');
+    await hasFocus(this.#user, '#say');
     await this.#page.type(`@${COLLEAGUE.displayName.split(' ')[0]}`);
     await timeWhenShown(this.#page, '#mention-0', COLLEAGUE.displayName);
     await this.#review('completion');
@@ -204,6 +205,7 @@ class Shift {
     const { channel, time } = this.#facts.springIncident;
     await this.#showSidebar();
     await this.#pushTab('#general');
+    await this.#user.isIn('#general');
     await push(this.#user, '#open-search');
     await this.#page.write('#search-query', SPRING_SEARCH_WORD);
     await this.#measure('search the year for a word', () => this.#page.press('Enter'), '.hit', SPRING_SEARCH_WORD);

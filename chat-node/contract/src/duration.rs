@@ -1,4 +1,5 @@
 //! Durations written as `90s`, `5m`, `12h`, `7d` or `1m30s`: one or more integers, each followed by a unit.
+//! As in Go, `0` needs no unit.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -16,7 +17,7 @@ pub struct Span {
 /// a timestamp.
 pub const MAX_SECONDS: u64 = 10 * 365 * 86_400;
 
-/// Regular expression that matches the text form of a [`Span`], for use in JSON schemas.
+/// Regular expression that matches a [`Span`] with units, for use in JSON schemas.
 pub const PATTERN: &str = "^([0-9]{1,9}[smhd])+$";
 
 impl Span {
@@ -54,6 +55,9 @@ impl FromStr for Span {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        if text == "0" {
+            return Ok(Self::from_secs(0));
+        }
         let wrong = || {
             format!(
                 "`{text}` is not a duration: write a whole number and one of s, m, h, d, such as 90s, 1m30s or 7d"
@@ -103,7 +107,9 @@ mod tests {
         for text in ["0s", "90s", "5m", "12h", "7d"] {
             assert_eq!(text.parse::<Span>().unwrap().to_string(), text);
         }
-        for (text, same) in [("120s", "2m"), ("1m30s", "90s"), ("1d12h", "36h"), ("1h0m0s", "1h")] {
+        for (text, same) in
+            [("0", "0s"), ("120s", "2m"), ("1m30s", "90s"), ("1d12h", "36h"), ("1h0m0s", "1h")]
+        {
             assert_eq!(text.parse::<Span>().unwrap().to_string(), same);
         }
     }

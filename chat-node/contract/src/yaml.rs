@@ -27,6 +27,7 @@ pub fn explain_error(text: &str, path: &str, error: &Error) -> YamlError {
     let within = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
     let here = |reason: &str| (path.to_owned(), reason.to_owned());
     let in_file = |reason: &str| (String::new(), reason.to_owned());
+    let unusual_space = line.and_then(|line| find_unusual_space(text, line));
     let (key, reason) = match error {
         Error::DuplicateMappingKey { key: Some(key), .. } => {
             (within(key), "is set twice: keep one of them".to_owned())
@@ -62,12 +63,45 @@ pub fn explain_error(text: &str, path: &str, error: &Error) -> YamlError {
         Error::Message { msg, .. } if !path.is_empty() => here(msg),
         _ if (1..).zip(text.lines()).any(has_tab) => in_file("is indented with a tab: write spaces"),
         other => {
+            if let Some(cause) = unusual_space {
+                return cause;
+            }
             let text = other.to_string();
             let text = text.rsplit_once(" at line ").map_or(&*text, |(text, _)| text);
             here(&format!("is not valid YAML: {text}"))
         }
     };
+    if let Some(cause) = unusual_space.filter(|cause| cause.line == line) {
+        return cause;
+    }
     YamlError { key: if key.is_empty() { "the file".to_owned() } else { key }, reason, line }
+}
+
+/// Returns whether `char` looks like a space but is not one in YAML. Text that is copied from a web page or a word
+/// processor often has such characters.
+pub fn is_unusual_space(char: char) -> bool {
+    matches!(char, '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}')
+}
+
+/// Describes the last unusual space up to `last_line` that is in a position where YAML needs an ordinary space: in
+/// the indentation, or after a `:`, `-` or `,`.
+fn find_unusual_space(text: &str, last_line: u64) -> Option<YamlError> {
+    let describe = |(line, text): (u64, &str)| {
+        let (index, space) = text.char_indices().find(|(_, char)| is_unusual_space(*char))?;
+        let before = text[..index].trim_end();
+        let is_comment_or_quoted = before.contains(['#', '"', '\'']);
+        let is_separator = before.is_empty() || before.ends_with([':', '-', ',']);
+        (is_separator && !is_comment_or_quoted).then(|| YamlError {
+            key: "the file".to_owned(),
+            reason: format!(
+                "has a no-break or typographic space (U+{:04X}) in column {}: replace it with an ordinary space",
+                u32::from(space),
+                text[..index].chars().count() + 1
+            ),
+            line: Some(line),
+        })
+    };
+    (1..=last_line).zip(text.lines()).filter_map(describe).last()
 }
 
 /// Rewrites a serde error `message` in plain language if it reports a missing field or an invalid value.
@@ -100,4 +134,17 @@ pub fn explain_value_error(message: &str, expected_string: &str) -> String {
         _ => expected,
     };
     format!("is {found}, and must be {expected}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_no_break_space_after_a_key_is_named_as_the_cause() {
+        let text = "chat:\n  name:\u{a0}lounge\n  motd: hello\n";
+        let error = serde_yaml::from_str::<serde::de::IgnoredAny>(text).unwrap_err();
+        let YamlError { reason, line, .. } = explain_error(text, "", &error);
+        assert!(line == Some(2) && reason.contains("(U+00A0) in column 8"), "{line:?}: {reason}");
+    }
 }

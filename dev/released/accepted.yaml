@@ -181,3 +181,16 @@
 - sample: charts/chatroom-operator/values.yaml
   finding: 'resources.limits.memory: "128Mi" changed to "384Mi"'
   reason: Only the limit is higher. The request is unchanged, so the pod fits on the same Kubernetes nodes.
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec: new validation rule: has(self.load) != has(self.loads) (set exactly one of load and loads)"
+  reason: The release required load, and did not have loads.
+- sample: experiment-crd.yaml
+  finding: >-
+    v1alpha1 spec: new validation rule: !has(self.loads) || size(self.loads) * size(self.arms) <= 50
+    (the number of loads times the number of arms must be at most 50)
+  reason: *new-field
+- sample: experiment-crd.yaml
+  finding: >-
+    v1alpha1 spec: new validation rule: !has(self.nodeStarts)
+    (nodeStarts is not supported in a cluster, where pods have a real startup time: remove the field)
+  reason: *new-field

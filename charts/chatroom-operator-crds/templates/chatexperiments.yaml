@@ -406,8 +406,17 @@ spec:
                     maximum: 3.0
                     minimum: 0.001
                     type: number
+                  name:
+                    description: >-
+                      Name under which this load appears in the results. Required in `loads`, and not
+                      allowed in `load`.
+                    maxLength: 100
+                    minLength: 1
+                    type: string
                   resources:
-                    description: CPU and memory of the load generator pod. Ignored outside a cluster.
+                    description: |-
+                      CPU and memory of the load generator pod. Ignored outside a cluster. One pod generates all loads, so the
+                      entries of `loads` must not set different values.
                     properties:
                       limits:
                         additionalProperties:
@@ -439,7 +448,9 @@ spec:
                     minimum: 0.0
                     type: number
                   speed:
-                    description: "Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times are not scaled."
+                    description: |-
+                      Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times and the
+                      warm-up are not scaled.
                     maximum: 100000.0
                     minimum: 1.0
                     type: integer
@@ -497,12 +508,192 @@ spec:
                     required:
                     - stay
                     type: object
+                  warmUp:
+                    description: >-
+                      Time at the start of each run that the metrics exclude. Overrides `spec.warmUp`
+                      for this load.
+                    maxLength: 12
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of stages and csv
                   rule: has(self.file) || has(self.stages) != has(self.csv)
                 - message: "load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`"
                   rule: "!has(self.file)"
+              loads:
+                description: |-
+                  Several named loads, instead of `load`. Every configuration in `arms` is run with each load, and the
+                  results compare the configurations on each load and over all loads.
+                items:
+                  description: "Load profile of an experiment: the number of clients over time, and their message rate."
+                  properties:
+                    channelSize:
+                      description: Number of clients per channel. One client in each channel sends messages.
+                      maximum: 100.0
+                      minimum: 2.0
+                      type: integer
+                    column:
+                      anyOf:
+                      - {}
+                      - {}
+                      description: >-
+                        Column of the recorded load that contains the client count, as a header name or
+                        a 1-based index.
+                      x-kubernetes-int-or-string: true
+                    csv:
+                      description: |-
+                        Recorded load as CSV lines of time and client count, such as `10,250`. A time is a number of seconds,
+                        a duration such as 90m, or a timestamp such as 2026-01-31T18:00:00Z. The first line marks the start.
+                      maxLength: 500000
+                      minLength: 1
+                      type: string
+                    file:
+                      description: |-
+                        Path of a file with a recorded load, relative to the experiment's file. `chatctl experiment manifest`
+                        inlines it as `csv`.
+                      maxLength: 4096
+                      minLength: 1
+                      type: string
+                    from:
+                      description: |-
+                        Start of the range of the recorded load to replay: a timestamp, or an offset from the first line, such
+                        as 6h.
+                      maxLength: 100
+                      minLength: 1
+                      type: string
+                    messagesPerSecond:
+                      description: >-
+                        Number of messages sent per second in each channel. For example, 0.2 is one
+                        message every five seconds.
+                      format: double
+                      maximum: 3.0
+                      minimum: 0.001
+                      type: number
+                    name:
+                      description: >-
+                        Name under which this load appears in the results. Required in `loads`, and not
+                        allowed in `load`.
+                      maxLength: 100
+                      minLength: 1
+                      type: string
+                    resources:
+                      description: |-
+                        CPU and memory of the load generator pod. Ignored outside a cluster. One pod generates all loads, so the
+                        entries of `loads` must not set different values.
+                      properties:
+                        limits:
+                          additionalProperties:
+                            anyOf:
+                            - {}
+                            - {}
+                            pattern: >-
+                              ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                            x-kubernetes-int-or-string: true
+                          description: Resource limits.
+                          type: object
+                        requests:
+                          additionalProperties:
+                            anyOf:
+                            - {}
+                            - {}
+                            pattern: >-
+                              ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                            x-kubernetes-int-or-string: true
+                          description: |-
+                            Resource requests, such as `cpu: 100m` and `memory: 128Mi`. Defaults to the limits, or to 50m of CPU
+                            and 64Mi of memory where no limit is set.
+                          type: object
+                      type: object
+                    scale:
+                      description: Factor by which all client counts are multiplied.
+                      format: double
+                      minimum: 0.0
+                      type: number
+                    speed:
+                      description: |-
+                        Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times and the
+                        warm-up are not scaled.
+                      maximum: 100000.0
+                      minimum: 1.0
+                      type: integer
+                    stages:
+                      description: >-
+                        Load stages, run in order. Each ramps the number of clients linearly to
+                        `target` over `duration`.
+                      items:
+                        description: A stage of the load profile, which ramps the number of clients to a target.
+                        properties:
+                          duration:
+                            description: Duration of the stage, such as 90s.
+                            maxLength: 12
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                                1m30s, 12h or 7d
+                              rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                          target:
+                            description: Number of clients at the end of the stage.
+                            minimum: 0.0
+                            type: integer
+                        required:
+                        - duration
+                        - target
+                        type: object
+                      maxItems: 1000
+                      minItems: 1
+                      type: array
+                    start:
+                      description: Number of clients at the start of the first stage.
+                      minimum: 0.0
+                      type: integer
+                    to:
+                      description: End of the range of the recorded load to replay, in the same format as `from`.
+                      maxLength: 100
+                      minLength: 1
+                      type: string
+                    visits:
+                      description: |-
+                        Makes clients connect and disconnect at random. If set, the load profile (`stages` or `csv`) defines
+                        only the mean number of clients.
+                      properties:
+                        stay:
+                          description: Mean session duration, such as 20m. Durations are exponentially distributed.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                      required:
+                      - stay
+                      type: object
+                    warmUp:
+                      description: >-
+                        Time at the start of each run that the metrics exclude. Overrides `spec.warmUp`
+                        for this load.
+                      maxLength: 12
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                  type: object
+                  x-kubernetes-validations:
+                  - message: set exactly one of stages and csv
+                    rule: has(self.file) || has(self.stages) != has(self.csv)
+                  - message: "load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`"
+                    rule: "!has(self.file)"
+                maxItems: 50
+                minItems: 1
+                type: array
               nodeStart:
                 description: |-
                   Startup time of a new node in simulations and single-host runs. It does not apply to pods in a
@@ -531,6 +722,48 @@ spec:
                 required:
                 - median
                 type: object
+              nodeStarts:
+                description: |-
+                  Several node startup times, instead of `nodeStart`. Every load is run with each of them. Only for
+                  simulations and single-host runs.
+                items:
+                  description: >-
+                    Log-normal distribution of the time from requesting a node until it serves
+                    clients.
+                  properties:
+                    median:
+                      description: Median startup time, such as 90s.
+                      maxLength: 12
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                    p95:
+                      description: >-
+                        95th percentile of the startup time. Defaults to the median, which makes the
+                        startup time constant.
+                      maxLength: 12
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                  required:
+                  - median
+                  type: object
+                maxItems: 100
+                minItems: 1
+                type: array
+              reference:
+                description: |-
+                  Name of the entry or parameter sweep in `arms` with which the cost of each configuration is compared. For
+                  a sweep, the cost is taken from its Pareto front at the same waiting time. Defaults to the first entry.
+                maxLength: 100
+                minLength: 1
+                type: string
               repeats:
                 default: 1
                 description: Number of times that each configuration in `arms` is run.
@@ -575,9 +808,9 @@ spec:
                   Pass/fail limits on result metrics. The experiment fails if any limit is
                   violated.
                 items:
-                  description: >-
-                    A pass/fail limit on a result metric. The experiment fails if the limit is
-                    violated.
+                  description: |-
+                    A pass/fail limit on a result metric. The experiment fails if the limit is violated with any load or node
+                    startup time.
                   properties:
                     arm:
                       description: >-
@@ -596,8 +829,8 @@ spec:
                       type: string
                     from:
                       description: |-
-                        Start of the time window in which the metric is measured, such as 10m. Use it to exclude a warm-up.
-                        Defaults to the start of the load.
+                        Start of the time window in which the metric is measured, such as 10m. Defaults to the end of
+                        the warm-up, or to the start of the load if there is no warm-up.
                       maxLength: 12
                       type: string
                       x-kubernetes-validations:
@@ -641,10 +874,27 @@ spec:
                     rule: has(self.max) || has(self.min)
                 maxItems: 100
                 type: array
+              warmUp:
+                description: |-
+                  Time at the start of each run that the metrics exclude, such as 2d. An autoscaler can use this time to
+                  learn the load. By default, the metrics cover the whole run.
+                maxLength: 12
+                type: string
+                x-kubernetes-validations:
+                - message: >-
+                    must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                    1m30s, 12h or 7d
+                  rule: self.matches('^([0-9]{1,9}[smhd])+$')
             required:
             - arms
-            - load
             type: object
+            x-kubernetes-validations:
+            - message: set exactly one of load and loads
+              rule: has(self.load) != has(self.loads)
+            - message: the number of loads times the number of arms must be at most 50
+              rule: "!has(self.loads) || size(self.loads) * size(self.arms) <= 50"
+            - message: "nodeStarts is not supported in a cluster, where pods have a real startup time: remove the field"
+              rule: "!has(self.nodeStarts)"
           status:
             default:
               observedGeneration: -1
@@ -716,6 +966,10 @@ spec:
                     description: Always true.
                     type: boolean
                   r4c24a576:
+                    default: true
+                    description: Always true.
+                    type: boolean
+                  rafaf2524:
                     default: true
                     description: Always true.
                     type: boolean

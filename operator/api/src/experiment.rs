@@ -23,6 +23,16 @@ use super::{Arm, DurationText, NodeStartupTime, Resources, Threshold, shared_sch
     doc = "An experiment that compares scaling strategies by running the same load against several rooms in sequence. Changing the spec restarts the experiment."
 )]
 #[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [{
+    "rule": "has(self.load) != has(self.loads)",
+    "message": "set exactly one of load and loads"
+}, {
+    "rule": "!has(self.loads) || size(self.loads) * size(self.arms) <= 50",
+    "message": "the number of loads times the number of arms must be at most 50"
+}, {
+    "rule": "!has(self.nodeStarts)",
+    "message": "nodeStarts is not supported in a cluster, where pods have a real startup time: remove the field"
+}]))]
 pub struct ChatExperimentSpec {
     /// ChatRoom spec shared by all compared configurations (`arms`). It must set `node.maxConnections`. The
     /// mode defaults to `stateless`, with a store that the operator manages.
@@ -31,7 +41,19 @@ pub struct ChatExperimentSpec {
     pub room: Map<String, Value>,
 
     /// Client load to generate. Every room in the experiment gets the same load.
-    pub load: Load,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<Load>,
+
+    /// Several named loads, instead of `load`. Every configuration in `arms` is run with each load, and the
+    /// results compare the configurations on each load and over all loads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 50))]
+    pub loads: Vec<Load>,
+
+    /// Time at the start of each run that the metrics exclude, such as 2d. An autoscaler can use this time to
+    /// learn the load. By default, the metrics cover the whole run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warm_up: Option<DurationText>,
 
     /// Faults that are injected into every room at given times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -41,6 +63,12 @@ pub struct ChatExperimentSpec {
     /// Room configurations to compare (the arms of the experiment).
     #[schemars(length(min = 1, max = 50))]
     pub arms: Vec<Arm>,
+
+    /// Name of the entry or parameter sweep in `arms` with which the cost of each configuration is compared. For
+    /// a sweep, the cost is taken from its Pareto front at the same waiting time. Defaults to the first entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub reference: Option<String>,
 
     /// Service level objective (SLO). The results report how long it was violated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,10 +94,33 @@ pub struct ChatExperimentSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_start: Option<NodeStartupTime>,
 
+    /// Several node startup times, instead of `nodeStart`. Every load is run with each of them. Only for
+    /// simulations and single-host runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 100))]
+    pub node_starts: Vec<NodeStartupTime>,
+
     /// Pass/fail limits on result metrics. The experiment fails if any limit is violated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub thresholds: Vec<Threshold>,
+}
+
+impl ChatExperimentSpec {
+    /// Returns `load`, or the entries of `loads`.
+    pub fn all_loads(&self) -> impl Iterator<Item = &Load> + Clone {
+        self.load.iter().chain(&self.loads)
+    }
+
+    /// Returns the number of cases. A case is a combination of a load and a node startup time.
+    pub fn case_count(&self) -> usize {
+        self.loads.len().max(1) * self.node_starts.len().max(1)
+    }
+
+    /// Returns the number of runs: one for each case, arm and repeat.
+    pub fn run_count(&self) -> usize {
+        self.case_count() * self.arms.len() * self.repeats as usize
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -109,6 +160,15 @@ pub struct Slo {
     "message": "load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`"
 }]))]
 pub struct Load {
+    /// Name under which this load appears in the results. Required in `loads`, and not allowed in `load`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub name: Option<String>,
+
+    /// Time at the start of each run that the metrics exclude. Overrides `spec.warmUp` for this load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warm_up: Option<DurationText>,
+
     /// Number of clients per channel. One client in each channel sends messages.
     #[serde(default = "default_channel_size")]
     #[schemars(range(min = 2, max = 100))]
@@ -166,12 +226,14 @@ pub struct Load {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub visits: Option<RandomSessions>,
 
-    /// Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times are not scaled.
+    /// Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times and the
+    /// warm-up are not scaled.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     #[schemars(range(min = 1, max = 100_000))]
     pub speed: u32,
 
-    /// CPU and memory of the load generator pod. Ignored outside a cluster.
+    /// CPU and memory of the load generator pod. Ignored outside a cluster. One pod generates all loads, so the
+    /// entries of `loads` must not set different values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::DurationText;
 
-/// A pass/fail limit on a result metric. The experiment fails if the limit is violated.
+/// A pass/fail limit on a result metric. The experiment fails if the limit is violated with any load or node
+/// startup time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -32,8 +33,8 @@ pub struct Threshold {
     #[schemars(length(min = 1, max = 100))]
     pub versus: Option<String>,
 
-    /// Start of the time window in which the metric is measured, such as 10m. Use it to exclude a warm-up.
-    /// Defaults to the start of the load.
+    /// Start of the time window in which the metric is measured, such as 10m. Defaults to the end of
+    /// the warm-up, or to the start of the load if there is no warm-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<DurationText>,
 

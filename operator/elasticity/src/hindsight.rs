@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use crate::demand::Demand;
+use crate::{demand::Demand, window::TimeWindow};
 
 #[derive(Clone, Debug)]
 pub struct Hindsight {
@@ -52,8 +52,11 @@ impl Hindsight {
         }
     }
 
-    pub fn mean_replicas(&self) -> f64 {
-        self.replicas.iter().copied().map(f64::from).sum::<f64>() / self.replicas.len().max(1) as f64
+    /// Returns the mean replica count within `window`.
+    pub fn mean_replicas(&self, window: TimeWindow) -> f64 {
+        let end = window.to_seconds.map_or(self.replicas.len(), |to| self.replicas.len().min(to as usize));
+        let replicas = self.replicas.get(window.from_seconds as usize..end).unwrap_or_default();
+        replicas.iter().copied().map(f64::from).sum::<f64>() / replicas.len().max(1) as f64
     }
 }
 
@@ -67,6 +70,7 @@ mod tests {
         let demand = Demand::exact(&curve(0, &[(4, 0), (0, 25), (2, 25), (0, 11), (2, 11)]));
         let plan = Hindsight::new(&demand, 10, Duration::from_secs(2), 1);
         assert_eq!(plan.replicas, [1, 1, 3, 3, 3, 3, 2, 2]);
-        assert_eq!(plan.mean_replicas(), 18.0 / 8.0);
+        assert_eq!(plan.mean_replicas(TimeWindow { from_seconds: 0, to_seconds: None }), 18.0 / 8.0);
+        assert_eq!(plan.mean_replicas(TimeWindow { from_seconds: 5, to_seconds: Some(7) }), 2.5);
     }
 }

@@ -54,6 +54,10 @@ pub struct Recorder {
     sample_count: usize,
     latest_sample_seconds: f64,
     reconnects: u64,
+    /// The part of the run that [`Recording::summary`] covers.
+    measured: TimeWindow,
+    is_warming_up: bool,
+    warm_up_reconnects: u64,
     metrics: MetricsAccumulator,
     windows: Vec<WindowAccumulator>,
     samples: Vec<(Totals, NodeConnections)>,
@@ -74,6 +78,9 @@ impl Recorder {
             sample_count: 0,
             latest_sample_seconds: 0.0,
             reconnects: 0,
+            measured: TimeWindow { from_seconds: 0, to_seconds: None },
+            is_warming_up: false,
+            warm_up_reconnects: 0,
             metrics: MetricsAccumulator::default(),
             windows: Vec::new(),
             samples: Vec::new(),
@@ -92,6 +99,12 @@ impl Recorder {
         self.max_decisions = max_decisions;
     }
 
+    /// Excludes the first `seconds` of the run from [`Recording::summary`]. Samples, decisions and time windows
+    /// still cover that time. Call this before the first sample is recorded.
+    pub fn set_warm_up(&mut self, seconds: u64) {
+        self.measured.from_seconds = seconds;
+    }
+
     /// Also computes the metrics within `window`. Call this before the first sample is recorded.
     ///
     /// `ideal_mean_nodes` replaces [`MetricsConfig::ideal_mean_nodes`] for the window.
@@ -102,7 +115,12 @@ impl Recorder {
 
     /// Records the sample for one second. `replicas` is the room's desired replica count.
     pub fn record(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
-        self.metrics.add(&self.config, &totals, nodes, replicas);
+        self.is_warming_up = !self.measured.contains_sample(totals.seconds);
+        if self.is_warming_up {
+            self.metrics.skip(&totals, replicas);
+        } else {
+            self.metrics.add(&self.config, &totals, nodes, replicas);
+        }
         for window in &mut self.windows {
             window.add(&totals, nodes, replicas);
         }
@@ -138,6 +156,9 @@ impl Recorder {
             window.add_reconnects(total.saturating_sub(self.reconnects));
         }
         self.reconnects = self.reconnects.max(total);
+        if self.is_warming_up {
+            self.warm_up_reconnects = self.reconnects;
+        }
     }
 
     /// Records a scaling decision. A decision that leaves the replica count unchanged is ignored.
@@ -155,7 +176,9 @@ impl Recorder {
     ///
     /// Call this at most once per second, after [`Self::record`], whether or not the room scales.
     pub fn record_forecast(&mut self, forecast: &autoscaler::Forecast) {
-        self.metrics.add_forecast(forecast);
+        if !self.is_warming_up {
+            self.metrics.add_forecast(forecast);
+        }
         for window in &mut self.windows {
             window.add_forecast(forecast);
         }
@@ -169,7 +192,7 @@ impl Recorder {
             interval: self.sample_stats.get(index).copied(),
         };
         Recording {
-            summary: self.metrics.summary(&self.config, reconnects),
+            summary: self.metrics.summary(&self.config, reconnects.saturating_sub(self.warm_up_reconnects)),
             windows: self.windows.into_iter().filter_map(WindowAccumulator::finish).collect(),
             samples: self.samples.into_iter().enumerate().map(sample).collect(),
             rows: self.rows,

@@ -6,6 +6,9 @@ const SIGNIFICANCE_LEVEL: f64 = 0.05;
 /// Relative difference up to which two metrics are equal. Metrics are sums of up to millions of terms.
 const RELATIVE_TOLERANCE: f64 = 1e-9;
 
+/// Smallest number of values for which [`median_confidence_interval`] reaches 95% confidence.
+pub const MIN_VALUES_FOR_MEDIAN_INTERVAL: usize = 6;
+
 /// Two-sided 95% critical values of Student's t-distribution, for 1 to 10 degrees of freedom.
 const T_CRITICAL_VALUES: [f64; 10] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
 
@@ -53,6 +56,12 @@ pub fn difference(value: f64, base: f64) -> f64 {
 /// Returns the median of `values`, which must be sorted, or `None` if the slice is empty.
 pub fn median(values: &[f64]) -> Option<f64> {
     Some(values.get(values.len().checked_sub(1)? / 2)?.midpoint(values[values.len() / 2]))
+}
+
+/// Returns the geometric mean of positive `values`, or `None` if the slice is empty.
+pub fn geometric_mean(values: &[f64]) -> Option<f64> {
+    let log_sum: f64 = values.iter().map(|value| value.ln()).sum();
+    (!values.is_empty()).then(|| (log_sum / values.len() as f64).exp())
 }
 
 /// Returns a distribution-free 95% confidence interval for the median, based on the sign test. `values` must

@@ -29,7 +29,7 @@ impl TimeWindow {
     /// Returns whether the sample that was taken at `seconds` belongs to this window.
     ///
     /// A sample covers the preceding second. Its time is rounded, because real samples are slightly late.
-    fn contains_sample(&self, seconds: f64) -> bool {
+    pub(crate) fn contains_sample(&self, seconds: f64) -> bool {
         let end = seconds.round() as u64;
         end > self.from_seconds && self.to_seconds.is_none_or(|to| end <= to)
     }

@@ -258,7 +258,7 @@ impl NamespacedClient<'_> {
         Ok(why.map(|why| {
             format!(
                 "Kubernetes cannot create the pod of Job {name}: {why}. If a quota or LimitRange is the cause, \
-                 adjust spec.load.resources"
+                 adjust spec.load.resources, or the resources in spec.loads"
             )
         }))
     }

@@ -151,13 +151,8 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
 }
 
 fn resources(experiment: &ChatExperiment) -> ResourceRequirements {
-    experiment
-        .spec
-        .load
-        .resources
-        .clone()
-        .unwrap_or_else(|| Resources::with_requests("500m", "256Mi"))
-        .requirements()
+    let configured = experiment.spec.all_loads().find_map(|load| load.resources.clone());
+    configured.unwrap_or_else(|| Resources::with_requests("500m", "256Mi")).requirements()
 }
 
 /// Returns the image pull Secrets of the experiment pod: the operator's defaults, followed by the Secrets in
@@ -197,6 +192,15 @@ mod tests {
         };
         assert_eq!(names(room), ["common", "own"]);
         assert_eq!(names(json!({})), ["common"]);
+    }
+
+    #[test]
+    fn pod_gets_the_resources_that_one_of_several_loads_sets() {
+        let mut experiment = experiment(&json!({}));
+        experiment.spec.load = None;
+        let loads = json!([{"name": "a"}, {"name": "b", "resources": {"requests": {"cpu": "3"}}}]);
+        experiment.spec.loads = serde_json::from_value(loads).unwrap();
+        assert_eq!(resources(&experiment).requests.unwrap()["cpu"].0, "3");
     }
 
     #[test]

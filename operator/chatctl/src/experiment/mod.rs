@@ -22,6 +22,8 @@ mod scaling;
 mod signals;
 mod simulation;
 mod spec;
+#[cfg(test)]
+mod study_tests;
 
 pub(crate) use self::{
     real_runs::{

@@ -44,15 +44,15 @@ pub(crate) struct Load {
 ///
 /// This makes the experiment self-contained. Returns notes for the user about the assumptions made while
 /// parsing.
-pub(super) fn inline_file(spec: &mut api::Load, directory: &Path) -> Result<Vec<String>> {
+pub(super) fn inline_file(spec: &mut api::Load, path: &str, directory: &Path) -> Result<Vec<String>> {
     let Some(name) = spec.file.take() else { return Ok(Vec::new()) };
     ensure!(
         spec.stages.is_empty() && spec.csv.is_none() && spec.start == 0,
-        "spec.load: set exactly one of stages, csv and file"
+        "{path}: set exactly one of stages, csv and file"
     );
-    let path = directory.join(&name);
-    let read = || parse_recording(&recorded::decode(&read_bytes(&path)?)?, spec);
-    let recording = read().with_context(|| format!("spec.load.file {name}"))?;
+    let file = directory.join(&name);
+    let read = || parse_recording(&recorded::decode(&read_bytes(&file)?)?, spec, path);
+    let recording = read().with_context(|| format!("{path}.file {name}"))?;
     let start_time = recording.start_time;
     let comment = if recording.has_dates { "" } else { ASSUMED_DATES_COMMENT };
     let mut csv = format!("{comment}time,clients\n{start_time},{}\n", recording.initial_clients);
@@ -72,31 +72,31 @@ pub(super) fn inline_file(spec: &mut api::Load, directory: &Path) -> Result<Vec<
     Ok(notes)
 }
 
-fn validated_scale(spec: &api::Load) -> Result<f64> {
+fn validated_scale(spec: &api::Load, path: &str) -> Result<f64> {
     let scale = spec.scale.unwrap_or(1.0);
-    ensure!(scale > 0.0 && scale.is_finite(), "spec.load.scale must be a number above 0");
+    ensure!(scale > 0.0 && scale.is_finite(), "{path}.scale must be a number above 0");
     Ok(scale)
 }
 
-fn parse_recording(csv: &str, spec: &api::Load) -> Result<Recording> {
+fn parse_recording(csv: &str, spec: &api::Load, path: &str) -> Result<Recording> {
     let column = spec.column.as_ref().map(|column| match column {
         IntOrString::Int(number) => number.to_string(),
         IntOrString::String(heading) => heading.clone(),
     });
     let (from, to) = (spec.from.as_deref(), spec.to.as_deref());
-    parse_csv(csv, &CsvOptions { column: column.as_deref(), scale: validated_scale(spec)?, from, to })
+    parse_csv(csv, &CsvOptions { column: column.as_deref(), scale: validated_scale(spec, path)?, from, to })
 }
 
-fn parse_stages(spec: &api::Load) -> Result<Recording> {
+fn parse_stages(spec: &api::Load, path: &str) -> Result<Recording> {
     ensure!(
         spec.column.is_none() && spec.from.is_none() && spec.to.is_none(),
-        "spec.load: column, from and to only apply to a recorded load, so they need file or csv"
+        "{path}: column, from and to only apply to a recorded load, so they need file or csv"
     );
-    let scale = validated_scale(spec)?;
+    let scale = validated_scale(spec, path)?;
     let scaled = |clients: u32| (f64::from(clients) * scale).round() as u32;
     let stage = |(index, stage): (usize, &api::Stage)| {
         Ok((
-            parse_duration(&stage.duration.0, &format!("spec.load.stages[{index}].duration"))?,
+            parse_duration(&stage.duration.0, &format!("{path}.stages[{index}].duration"))?,
             scaled(stage.target),
         ))
     };
@@ -111,42 +111,43 @@ fn parse_stages(spec: &api::Load) -> Result<Recording> {
 }
 
 impl Load {
-    pub(crate) fn from_spec(spec: &api::Load) -> Result<Self> {
+    /// Parses a load. Error messages refer to it as `path`, such as `{path}s[1]`.
+    pub(crate) fn from_spec(spec: &api::Load, path: &str) -> Result<Self> {
         let api::Load { channel_size, messages_per_second, speed, .. } = *spec;
-        ensure!((2..=100).contains(&channel_size), "spec.load.channelSize must be between 2 and 100");
+        ensure!((2..=100).contains(&channel_size), "{path}.channelSize must be between 2 and 100");
         let (min_rate, max_rate) = api::Load::MESSAGE_RATE_RANGE.into_inner();
         ensure!(
             api::Load::MESSAGE_RATE_RANGE.contains(&messages_per_second),
-            "spec.load.messagesPerSecond must be between {min_rate} and {max_rate}"
+            "{path}.messagesPerSecond must be between {min_rate} and {max_rate}"
         );
-        ensure!(speed > 0, "spec.load.speed must be at least 1");
+        ensure!(speed > 0, "{path}.speed must be at least 1");
         let Recording { start_time, has_dates, initial_clients, mut stages, notes } = match &spec.csv {
-            None => parse_stages(spec)?,
+            None => parse_stages(spec, path)?,
             Some(csv) => {
                 ensure!(
                     spec.stages.is_empty() && spec.start == 0,
-                    "spec.load: set exactly one of stages, csv and file"
+                    "{path}: set exactly one of stages, csv and file"
                 );
-                parse_recording(csv, spec).context("spec.load.csv")?
+                parse_recording(csv, spec, path).with_context(|| format!("{path}.csv"))?
             }
         };
         for (duration, _) in &mut stages {
             *duration /= speed;
         }
         let curve = Curve { start: initial_clients, stages };
-        ensure!(curve.duration() > Duration::ZERO, "spec.load: the total duration must be greater than 0");
-        ensure!(curve.peak_clients() > 0, "spec.load: the number of clients is always 0");
+        ensure!(curve.duration() > Duration::ZERO, "{path}: the total duration must be greater than 0");
+        ensure!(curve.peak_clients() > 0, "{path}: the number of clients is always 0");
         let days = curve.duration().as_secs() / 86_400;
         ensure!(
             days < MAX_LOAD_DAYS,
-            "spec.load: the load lasts {days} days, and the limit is {MAX_LOAD_DAYS}: select a shorter time range with from and to"
+            "{path}: the load lasts {days} days, and the limit is {MAX_LOAD_DAYS}: select a shorter time range with from and to"
         );
         let session_duration =
-            spec.visits.as_ref().map(|visits| parse_duration(&visits.stay.0, "spec.load.visits.stay"));
+            spec.visits.as_ref().map(|visits| parse_duration(&visits.stay.0, &format!("{path}.visits.stay")));
         let mean_session_duration = session_duration.transpose()?.map(|duration| duration / speed);
         ensure!(
             mean_session_duration.is_none_or(|duration| duration >= Duration::from_secs(1)),
-            "spec.load.visits.stay must be at least 1s after dividing it by spec.load.speed"
+            "{path}.visits.stay must be at least 1s after dividing it by {path}.speed"
         );
         Ok(Self {
             calendar: Calendar { start: start_time, speed },
@@ -158,6 +159,11 @@ impl Load {
             mean_session_duration,
             notes,
         })
+    }
+
+    /// Returns the duration of a run with this load, rounded up to whole seconds.
+    pub(crate) fn seconds(&self) -> u64 {
+        self.curve.duration().as_secs_f64().ceil() as u64
     }
 
     pub(crate) fn demand(&self, seed: u64) -> Demand {
@@ -175,7 +181,7 @@ mod tests {
     use super::*;
 
     fn clients(spec: &api::Load) -> Result<Vec<u32>> {
-        let demand = Load::from_spec(spec)?.demand(1);
+        let demand = Load::from_spec(spec, "spec.load")?.demand(1);
         Ok([demand.initial_clients]
             .into_iter()
             .chain(demand.seconds.iter().map(|second| second.clients))
@@ -203,7 +209,7 @@ mod tests {
         std::fs::write(directory.path().join("day.csv"), table).unwrap();
         let mut load =
             load_spec(json!({"file": "day.csv", "column": "Gäste", "scale": 10, "from": "1s", "to": "3s"}));
-        let notes = inline_file(&mut load, directory.path()).unwrap();
+        let notes = inline_file(&mut load, "spec.load", directory.path()).unwrap();
         assert!(notes[0].contains("day.csv from 2026-01-31T18:00:01Z"), "{notes:?}");
         assert_eq!((clients(&load).unwrap(), load.file), (vec![200, 300, 400], None));
     }

@@ -15,10 +15,10 @@ use crate::experiment::{
     results::{FailedRun, Results, downsampling},
     scaling::{DEFAULT_START_TIME, Trial, policy_process::PolicyFailed},
     signals::ShutdownSignals,
-    spec::Experiment,
+    spec::{Experiment, case::in_case},
 };
 
-/// Runs each arm (configuration under test) of the experiment the configured number of times.
+/// Runs each arm (configuration under test) of the experiment in each case, the configured number of times.
 ///
 /// The results are saved after each run. Returns `true` if a signal interrupted the experiment.
 async fn run_all(
@@ -26,10 +26,14 @@ async fn run_all(
     environment: &impl Environment,
     results: &mut Results,
 ) -> Result<bool> {
-    let intervals = downsampling::sampling_intervals(experiment, experiment.run_count());
     let mut signals = ShutdownSignals::listen()?;
-    for repeat in 1..=experiment.spec.repeats {
-        let demand = &experiment.load.demand(experiment.seed(repeat));
+    let rounds = experiment
+        .cases
+        .iter()
+        .flat_map(|case| (1..=experiment.spec.repeats).map(move |repeat| (case, repeat)));
+    for (case, repeat) in rounds {
+        let intervals = downsampling::sampling_intervals(experiment, case, experiment.spec.run_count());
+        let demand = &case.load.demand(experiment.seed(repeat));
         let clients = demand.peak_clients();
         let max_clients = population::raise_open_file_limit(clients);
         ensure!(
@@ -42,15 +46,10 @@ async fn run_all(
         if repeat % 2 == 0 {
             order.reverse();
         }
-        order.retain(|arm| results.failed.iter().all(|failed| failed.arm != arm.name));
+        order.retain(|arm| !results.failed.iter().any(|failed| failed.is_of(case, arm)));
         for arm in order {
-            let trial = Trial {
-                experiment,
-                arm,
-                repeat,
-                demand,
-                start_time: arm.start_time.unwrap_or(DEFAULT_START_TIME),
-            };
+            let start_time = case.start_time_of(arm).unwrap_or(DEFAULT_START_TIME);
+            let trial = Trial { experiment, case, arm, repeat, demand, start_time };
             let run = tokio::select! {
                 run = run::run(&trial, intervals, environment) => run,
                 () = signals.next() => {
@@ -64,10 +63,14 @@ async fn run_all(
             match run.map_err(anyhow::Error::downcast) {
                 Ok(run) => results.runs.push(run),
                 Err(Ok(PolicyFailed(cause))) => {
-                    environment.report_progress(&format!("{} failed: {cause}", arm.name)).await;
-                    results.failed.push(FailedRun { arm: arm.name.clone(), repeat, cause });
+                    environment
+                        .report_progress(&format!("{} failed{}: {cause}", arm.name, in_case(case.name())))
+                        .await;
+                    results.failed.push(FailedRun::new(&trial, cause));
                 }
-                Err(Err(error)) => return Err(error.context(format!("arm {:?} failed", arm.name))),
+                Err(Err(error)) => {
+                    return Err(error.context(format!("arm {:?} failed{}", arm.name, in_case(case.name()))));
+                }
             }
             if !results.runs.is_empty() {
                 environment.save(results).await?;

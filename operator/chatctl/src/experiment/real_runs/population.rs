@@ -402,7 +402,9 @@ mod tests {
     #[tokio::test]
     async fn client_count_follows_the_demand() {
         let load =
-            experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
+            experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]")
+                .loads
+                .remove(0);
         let mut population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
         for (clients, departures) in
             [(10, 0), (1, 9), (1, 1), (90, 0), (90, 30), (41, 60), (40, 1), (47, 40), (3, 44)]
@@ -417,7 +419,7 @@ mod tests {
     #[test]
     fn writers_follow_a_fractional_message_rate() {
         let load = "{messagesPerSecond: 0.2, stages: [{duration: 1s, target: 1}]}";
-        let load = experiment(10, load, "[{name: a, room: {replicas: 1}}]").load;
+        let load = experiment(10, load, "[{name: a, room: {replicas: 1}}]").loads.remove(0);
         let population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
         assert_eq!(population.writer.send_interval, Some(Duration::from_secs(5)));
     }
@@ -425,7 +427,9 @@ mod tests {
     #[tokio::test]
     async fn departing_clients_are_replaced_under_constant_load() {
         let load =
-            experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
+            experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]")
+                .loads
+                .remove(0);
         let mut population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
         let names = |population: &Population| -> Vec<String> {
             let records = population.channels.iter().flat_map(|channel| channel.clients.records());

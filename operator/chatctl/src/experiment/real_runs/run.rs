@@ -12,7 +12,7 @@ use super::{
     environment::{Environment, Room},
     population::{DeliveryReport, Population},
 };
-use crate::experiment::{results::Run, scaling::Trial};
+use crate::experiment::{results::Run, scaling::Trial, spec::case::in_case};
 
 /// Interval at which nodes are polled and scaling decisions are made.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,9 +27,9 @@ pub(crate) async fn run(
     intervals: Intervals,
     environment: &impl Environment,
 ) -> Result<Run> {
-    let Trial { experiment, arm, repeat, demand, .. } = *trial;
+    let Trial { experiment, case, arm, repeat, demand, .. } = *trial;
     let mut room = environment.start_room(trial).await?;
-    let mut population = Population::new(room.endpoints(), &experiment.load, trial.seed());
+    let mut population = Population::new(room.endpoints(), &case.load, trial.seed());
     if experiment.initial_state() == InitialState::Warm {
         connect_initial_clients(&mut population, demand.initial_clients).await;
     }
@@ -66,9 +66,8 @@ pub(crate) async fn run(
         let totals = population.collect_metrics(last_sample_at).totals(start.elapsed(), &nodes);
         last_sample_at = Instant::now();
         if applied_seconds % PROGRESS_INTERVAL_SECONDS == 1 {
-            environment
-                .report_progress(&format!("{}, repeat {repeat}: {}", arm.name, format_progress(&totals)))
-                .await;
+            let run_name = format!("{}{}, repeat {repeat}", arm.name, in_case(case.name()));
+            environment.report_progress(&format!("{run_name}: {}", format_progress(&totals))).await;
         }
         recorder.record(totals, &nodes, room.replicas());
         recorder.record_reconnects(population.reconnects() as u64);

@@ -2,7 +2,7 @@
 
 use elasticity::decision::{RecordedDecision, RecordedForecast};
 
-use super::escape::quote_csv_field;
+use super::{escape::quote_csv_field, tidy::TimeSeriesColumns};
 use crate::experiment::{
     load::calendar::Calendar,
     results::{Results, Run},
@@ -22,21 +22,23 @@ pub(crate) struct DecisionTable {
 /// Renders `decisions.csv`, with one row per change of a room's desired replica count.
 pub(crate) fn csv(results: &Results) -> String {
     let mut text =
-        "arm,repeat,seconds,time,from,to,connected,serving,demand,horizon_seconds,expected,headroom,reason\n"
+        "arm,repeat,seconds,time,from,to,connected,serving,demand,horizon_seconds,expected,headroom,reason"
             .to_owned();
+    text += &TimeSeriesColumns::headings(results);
+    text.push('\n');
     for run in &results.runs {
         let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
+        let (calendar, _) = results.timing_of(run.case.as_deref());
+        let last_columns = TimeSeriesColumns::of(results, run);
         for decision in run.decisions.iter().chain(&run.csv_only_decisions) {
             let RecordedDecision { seconds, from, to, reason, connected, serving, forecast } = decision;
-            let time = results
-                .calendar
-                .map(|calendar| calendar.rounded_at(*seconds).to_string())
-                .unwrap_or_default();
+            let time = calendar.map(|calendar| calendar.rounded_at(*seconds).to_string()).unwrap_or_default();
             let forecast = forecast_cells(forecast.as_ref(), 1).unwrap_or_default().join(",");
             let reason = quote_csv_field(reason);
             text += &format!(
-                "{arm},{repeat},{seconds:.1},{time},{from},{to},{connected},{serving},{forecast},{reason}\n"
+                "{arm},{repeat},{seconds:.1},{time},{from},{to},{connected},{serving},{forecast},{reason}"
             );
+            last_columns.end_row(&mut text, *seconds);
         }
     }
     text

@@ -1,13 +1,14 @@
 //! Renders the results of an experiment as a self-contained HTML report.
 
 use anyhow::Result;
-use api::InitialState;
 use askama::Template;
 
 use super::{
-    charts::Charts,
+    charts::{self, Chart, Charts},
     decisions::{self, DecisionTable},
     escape::printable,
+    method::{describe_environment, describe_method, describe_study},
+    overview::{self, TextTable},
     tables::{DETAIL_TABLE, LOST_MESSAGES_HEADING, MetricTable, SUMMARY_TABLES, format_lost_messages},
     terminal::DIFFERENCES_LEGEND,
 };
@@ -15,8 +16,9 @@ use crate::experiment::{
     metrics::{Column, FORMULA_LEGEND, number_format::FormattedDifference},
     results::{
         Results, Run,
-        conditions::RunConditions,
-        pareto::{ParetoFront, Point, Recommendation},
+        cases::CaseResults,
+        comparison::Comparison,
+        pareto::{MAX_OVERLAID_ARMS, ParetoFront, Point, Recommendation},
         thresholds, warnings,
     },
 };
@@ -26,21 +28,45 @@ pub(crate) const FILE: &str = "report.html";
 const STYLE: &str = include_str!("../../../templates/report.css");
 const SCRIPT: &str = include_str!("../report.js");
 
+/// The HTML of a report, and the charts that it embeds.
+pub(crate) struct RenderedReport {
+    pub(crate) html: String,
+    pub(crate) charts: Vec<Chart>,
+}
+
 /// The values of the report's template. The template escapes all of them except the charts.
 #[derive(Template)]
 #[template(path = "report.html", whitespace = "minimize")]
 struct Report<'a> {
     results: &'a Results,
-    charts: &'a Charts<'a>,
-    /// Number of arms in the tables. The charts may show fewer arms.
-    arm_count: usize,
     introduction: Vec<String>,
     warnings: Vec<String>,
-    recommendations: Vec<Recommendation>,
-    metrics: Vec<ArmTable<'a>>,
-    differences: Option<Differences<'a>>,
+    overview: Option<Overview>,
+    cases: Vec<CaseSection<'a>>,
     /// The definitions of the metrics. The first row is the header.
     definitions: Vec<[&'static str; 5]>,
+}
+
+/// The comparison of the arms over all cases of a study.
+struct Overview {
+    legend: String,
+    charts: Vec<Chart>,
+    tables: Vec<TextTable>,
+}
+
+/// The part of the report that describes one case.
+struct CaseSection<'a> {
+    /// `None` if the experiment is not a study.
+    name: Option<&'a str>,
+    results: &'a Results,
+    charts: Charts<'a>,
+    /// Number of arms in the tables. The charts may show fewer arms.
+    arm_count: usize,
+    recommendations: Vec<Recommendation>,
+    /// The comparison with the reference, and the explanation of its columns.
+    comparison: Option<(TextTable, String)>,
+    metrics: Vec<ArmTable<'a>>,
+    differences: Option<Differences<'a>>,
 }
 
 /// A table with one row per arm and one column per metric.
@@ -70,32 +96,75 @@ struct Differences<'a> {
 }
 
 /// Renders the report. `file_warning` describes a problem with the files that accompany the report.
-pub(crate) fn render(
-    results: &Results,
-    front: &ParetoFront<'_>,
-    charts: &Charts<'_>,
-    file_warning: Option<&str>,
-) -> Result<String> {
+pub(crate) fn render(results: &Results, file_warning: Option<&str>) -> Result<RenderedReport> {
     let mut warnings = warnings::run_warnings(results);
     warnings.extend(thresholds::check(results).err().map(|error| format!("Failed: {error}.")));
     warnings.extend(file_warning.map(str::to_owned));
-    let tables = SUMMARY_TABLES.iter().chain([&DETAIL_TABLE]);
+    let cases = results.by_case();
+    let comparison = Comparison::new(results, &cases);
+    let section = |(index, case)| CaseSection::new(index, case, comparison.as_ref());
+    let mut introduction =
+        vec![if results.is_study() { describe_study(results) } else { describe_method(results) }];
+    introduction.extend(describe_environment(results));
     let report = Report {
         results,
-        charts,
-        arm_count: front.points.len(),
-        introduction: [vec![describe_method(results)], describe_environment(results), results.notes.clone()]
-            .concat(),
+        introduction,
         warnings,
-        recommendations: front.recommendations(),
-        metrics: tables.filter_map(|table| metric_table(table, results, front)).collect(),
-        differences: differences(results, front),
+        overview: comparison
+            .as_ref()
+            .filter(|comparison| comparison.case_count > 1)
+            .map(Overview::new)
+            .transpose()?,
+        cases: cases.iter().enumerate().map(section).collect::<Result<_>>()?,
         definitions: definitions(results),
     };
-    Ok(printable(&report.render()?) + "\n")
+    let html = printable(&report.render()?) + "\n";
+    let mut charts = report.overview.map(|overview| overview.charts).unwrap_or_default();
+    charts.extend(report.cases.iter().flat_map(|case| case.charts.iter().cloned()));
+    Ok(RenderedReport { html, charts })
 }
 
-impl Report<'_> {
+impl Overview {
+    fn new(comparison: &Comparison<'_>) -> Result<Self> {
+        let all_arms: Vec<_> = comparison.overall.iter().collect();
+        let best_arms = comparison.best_arms(MAX_OVERLAID_ARMS);
+        let mut tables = overview::overall_tables(comparison, &all_arms);
+        tables.extend(best_arms.iter().map(|arm| overview::arm_table(comparison, arm.arm)));
+        Ok(Self {
+            legend: overview::legend(comparison),
+            charts: charts::render_overview(comparison)?,
+            tables,
+        })
+    }
+}
+
+impl<'a> CaseSection<'a> {
+    fn new(index: usize, case: &'a CaseResults<'a>, comparison: Option<&Comparison<'_>>) -> Result<Self> {
+        let results: &Results = &case.results;
+        let front = ParetoFront::from_results(results);
+        let charts = match case.name() {
+            Some(name) => Charts::render_case(results, &front, index + 1, name)?,
+            None => Charts::render(results, &front)?,
+        };
+        let tables = SUMMARY_TABLES.iter().chain([&DETAIL_TABLE]);
+        Ok(Self {
+            name: case.name(),
+            results,
+            charts,
+            arm_count: front.points.len(),
+            recommendations: front.recommendations(),
+            comparison: comparison.map(|comparison| {
+                (overview::case_table(comparison, case.name(), |_| true), overview::legend(comparison))
+            }),
+            metrics: tables.filter_map(|table| metric_table(table, results, &front)).collect(),
+            differences: differences(results, &front),
+        })
+    }
+
+    fn method(&self) -> String {
+        describe_method(self.results)
+    }
+
     fn decision_table(&self, run: &Run) -> Option<DecisionTable> {
         decisions::table(run, self.results.calendar)
     }
@@ -162,94 +231,6 @@ fn definitions(results: &Results) -> Vec<[&'static str; 5]> {
     [headings].into_iter().chain(rows).chain([lost]).collect()
 }
 
-/// Returns a paragraph that describes how the experiment was run.
-fn describe_method(results: &Results) -> String {
-    let spec = &results.experiment;
-    let repeats = results.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
-    let statistics = match repeats {
-        ..=1 => "Each arm ran once.".to_owned(),
-        2..6 => format!(
-            "Each arm ran {repeats} times. The tables show the median of each metric, with the minimum and maximum below it."
-        ),
-        _ => format!(
-            "Each arm ran {repeats} times. The tables show the median of each metric, with its 95% confidence interval \
-             (sign test) below it."
-        ),
-    };
-    let initial_state = match results.begin {
-        InitialState::Warm => "Rooms started warm, already scaled for the initial load.",
-        InitialState::Cold => "Rooms started cold, at their minimum size.",
-    };
-    let sessions = spec.load.visits.as_ref().map(|visits| {
-        format!(
-            " Clients arrived at random (a Poisson process), with a mean session length of {}. Random seeds start at {}.",
-            visits.stay.0, spec.seed
-        )
-    });
-    let startup_time = match (&spec.node_start, results.simulated_start_seconds) {
-        (Some(api::NodeStartupTime { median, p95: Some(p95) }), _) => {
-            Some(format!("{} (median; 95th percentile {})", median.0, p95.0))
-        }
-        (Some(start), _) => Some(start.median.0.clone()),
-        (None, seconds) => seconds.map(|seconds| format!("{seconds:.1} s")),
-    };
-    let overrides = if spec.arms.iter().any(|arm| arm.node_start.is_some()) {
-        ", except in arms that set their own nodeStart"
-    } else {
-        ""
-    };
-    let startup = startup_time.map(|time| format!(" The startup time of new nodes was {time}{overrides}."));
-    let is_emulated =
-        spec.arms.iter().any(|arm| arm.hpa.as_ref().is_some_and(|hpa| hpa.cpu_percent.is_none()));
-    let emulation =
-        if is_emulated { " HorizontalPodAutoscalers that scale on connections were emulated." } else { "" };
-    let method = if results.is_simulated() {
-        concat!("The runs were simulated by chatctl ", env!("CARGO_PKG_VERSION"), ".").to_owned()
-    } else {
-        let cpu =
-            results.runs.iter().flat_map(Run::totals).map(|totals| totals.clients_cpu).fold(0.0, f64::max);
-        format!(
-            "The arms ran one after another under the same client load. The load generator used up to {cpu:.1} of {} CPU cores.",
-            results.cores
-        )
-    };
-    format!(
-        "{method} {initial_state}{}{} {statistics}{emulation}",
-        sessions.unwrap_or_default(),
-        startup.unwrap_or_default()
-    )
-}
-
-/// Returns paragraphs that describe the conditions of the runs: start time, software versions and host load.
-/// The list is empty for simulated runs.
-fn describe_environment(results: &Results) -> Vec<String> {
-    let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
-    let Some(first) = all().next() else { return Vec::new() };
-    let mut programs: Vec<&str> = Vec::new();
-    for program in all().flat_map(|conditions| &conditions.software_versions) {
-        if !programs.contains(&&**program) {
-            programs.push(program);
-        }
-    }
-    let intervals = || results.runs.iter().flat_map(Run::interval_stats);
-    let clients = intervals().map(|stats| stats.clients.max).fold(0.0, f64::max);
-    let connected = intervals().map(|stats| stats.max_connected).max().unwrap_or_default();
-    let format_max = |value: fn(&RunConditions) -> Option<f64>| {
-        let max = all().filter_map(value).reduce(f64::max);
-        max.map_or_else(|| "unknown".to_owned(), |percent| format!("up to {percent:.0}%"))
-    };
-    vec![
-        format!("The experiment started at {}. Software versions: {}.", first.started, programs.join(", ")),
-        format!(
-            "The load peaked at {clients} clients, and up to {connected} were connected. On the load generator's host, \
-             background CPU usage before a run was {}. CPU pressure (the share of a run in which processes waited for a \
-             CPU) was {}.",
-            format_max(|conditions| conditions.background_cpu_percent),
-            format_max(|conditions| conditions.cpu_pressure_percent)
-        ),
-    ]
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -265,8 +246,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn render(results: &Results) -> String {
-        let front = ParetoFront::from_results(results);
-        super::render(results, &front, &Charts::render(results, &front).unwrap(), None).unwrap()
+        super::render(results, None).unwrap().html
     }
 
     #[test]

@@ -5,15 +5,18 @@ pub(super) mod decisions;
 mod escape;
 pub(super) mod files;
 pub(super) mod html;
+mod method;
+mod overview;
 mod tables;
 pub(super) mod terminal;
+mod tidy;
 
 use std::path::Path;
 
 use anstream::{eprintln, println};
 use anyhow::{Result, bail, ensure};
 
-use crate::experiment::results::{FailedRun, Results, thresholds};
+use crate::experiment::results::{Results, thresholds};
 
 /// Prints a summary of the results and the path of the HTML report in the directory `out`.
 ///
@@ -25,7 +28,7 @@ use crate::experiment::results::{FailedRun, Results, thresholds};
 pub(super) fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {
-            Some(FailedRun { arm, cause, .. }) => bail!("arm {arm:?} failed: {cause}"),
+            Some(failed) => bail!("{}: {}", failed.describe(), failed.cause),
             None => {
                 bail!("the experiment was interrupted before its first run finished, so there are no results")
             }

@@ -2,12 +2,16 @@
 
 use anyhow::{Result, ensure};
 
-use super::tables::{LOST_MESSAGES_HEADING, MetricTable, SUMMARY_TABLES, format_lost_messages};
+use super::{
+    overview::{self, TextTable},
+    tables::{LOST_MESSAGES_HEADING, MetricTable, SUMMARY_TABLES, format_lost_messages},
+};
 use crate::experiment::{
     metrics::{COST, RECONNECTS, WAITING},
     results::{
         ArmRuns, Results,
-        pareto::{ParetoFront, Recommendation},
+        comparison::{Comparison, Outcome},
+        pareto::{MAX_HIGHLIGHTED_ARMS, MAX_OVERLAID_ARMS, ParetoFront, Recommendation},
         warnings,
     },
 };
@@ -43,9 +47,50 @@ fn summary_tables(leading_headings: &[&str], rows: &[(Vec<&str>, &Results, &ArmR
     tables.collect::<Vec<_>>().join("\n\n")
 }
 
-/// Formats the results for the terminal: tables of metrics, differences from the baseline, recommendations
-/// and warnings. The baseline is the experiment's first arm.
+/// Formats the results for the terminal: the tables of the experiment or study, followed by notes and warnings.
 pub(crate) fn summary(results: &Results) -> String {
+    // A study of one case has nothing to summarize over cases, so it is shown like any other experiment.
+    let cases = results.by_case();
+    let only_case = cases.first().filter(|_| results.cases.len() <= 1);
+    let mut parts = only_case.map(|case| single_case_parts(&case.results)).unwrap_or_default();
+    if let Some(comparison) = Comparison::new(results, &cases) {
+        parts.extend(comparison_parts(&comparison));
+    }
+    parts.push([results.notes.clone(), warnings::run_warnings(results)].concat().join("\n"));
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n\n")
+}
+
+/// Formats the comparison with the reference: first in each case, then over all cases.
+fn comparison_parts(comparison: &Comparison<'_>) -> Vec<String> {
+    let arms = comparison.best_arms(MAX_HIGHLIGHTED_ARMS);
+    let mut tables: Vec<TextTable> = if comparison.case_count == 1 {
+        let case = comparison.outcomes.first().and_then(Outcome::case_name);
+        vec![overview::case_table(comparison, case, |name| arms.iter().any(|arm| arm.arm == name))]
+    } else {
+        comparison
+            .best_arms(MAX_OVERLAID_ARMS)
+            .iter()
+            .map(|arm| overview::arm_table(comparison, arm.arm))
+            .collect()
+    };
+    tables.extend(overview::overall_tables(comparison, &arms));
+    let mut parts: Vec<String> =
+        tables.iter().map(|TextTable { title, rows }| format!("{title}:\n{}", format_table(rows))).collect();
+    if comparison.overall.len() > MAX_OVERLAID_ARMS {
+        parts.push(format!(
+            "Some tables may show only the first arm and the best arm of each group. The report, by-case.csv and \
+             overall.csv list all {} arms.",
+            comparison.overall.len()
+        ));
+    }
+    parts.push(overview::legend(comparison));
+    parts
+}
+
+/// Formats the results of one case: tables of metrics, differences from the baseline, and recommendations. The
+/// baseline is the experiment's first arm.
+fn single_case_parts(results: &Results) -> Vec<String> {
     let front = ParetoFront::from_results(results);
     let shown = front.points_to_display();
     let rows: Vec<_> =
@@ -78,14 +123,57 @@ pub(crate) fn summary(results: &Results) -> String {
         parts
             .push(yaml.map_or_else(|| sentence.clone(), |yaml| format!("{sentence}\n\n{}", yaml.trim_end())));
     }
-    parts.push([results.notes.clone(), warnings::run_warnings(results)].concat().join("\n"));
-    parts.retain(|part| !part.is_empty());
-    parts.join("\n\n")
+    parts
 }
 
-/// Formats a table that compares the results of two experiments, matching arms by name. Fails if no arm name
-/// occurs in both.
+/// Formats tables that compare the results of two experiments, matching cases and arms by name. Fails if they have
+/// no case or no arm in common.
 pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
+    let (earlier, later) = (before.by_case(), after.by_case());
+    let mut parts = Vec::new();
+    for case in &later {
+        let Some(earlier) = earlier.iter().find(|earlier| earlier.name() == case.name()) else { continue };
+        let heading = case.name().map(|name| format!("Case {name}:\n")).unwrap_or_default();
+        parts.push(heading + &case_comparison(&earlier.results, &case.results)?);
+    }
+    let example = |results: &Results| {
+        results
+            .cases
+            .first()
+            .map_or("a single load".to_owned(), |case| format!("the case {:?}", case.label.name))
+    };
+    ensure!(
+        !parts.is_empty(),
+        "nothing to compare: the two experiments have no case in common (one has {}, and the other has {})",
+        example(before),
+        example(after)
+    );
+    let is_complete = parts.len() == earlier.len() && parts.len() == later.len();
+    if !is_complete {
+        parts.push("Warning: some cases are in only one of the experiments, so they are omitted, as is the comparison over all cases.".to_owned());
+    } else if let Some((earlier, later)) =
+        Comparison::new(before, &earlier).zip(Comparison::new(after, &later))
+    {
+        parts.push(overall_comparison(&earlier, &later));
+    }
+    Ok(parts.join("\n\n"))
+}
+
+fn overall_comparison(before: &Comparison<'_>, after: &Comparison<'_>) -> String {
+    let row = |name: &str, time: &str, cells: [String; 6]| -> Vec<String> {
+        [name.to_owned(), time.to_owned()].into_iter().chain(cells).collect()
+    };
+    let mut rows = vec![row("arm", "", overview::OVERALL_HEADINGS.map(str::to_owned))];
+    for arm in &after.overall {
+        let Some(earlier) = before.overall.iter().find(|earlier| earlier.arm == arm.arm) else { continue };
+        rows.push(row(arm.arm, "before", overview::overall_cells(before, earlier)));
+        rows.push(row("", "after", overview::overall_cells(after, arm)));
+    }
+    let warning = if before.reference == after.reference { "" } else { "\nWarning: the references differ." };
+    format!("Over all cases:\n{}{warning}", format_table(&rows))
+}
+
+fn case_comparison(before: &Results, after: &Results) -> Result<String> {
     let mut rows = Vec::new();
     let (earlier, later) = (before.by_arm(), after.by_arm());
     for runs in &later {
@@ -123,6 +211,7 @@ fn comparability_warnings(before: &Results, after: &Results) -> Vec<String> {
         (is_mixed, "one experiment was simulated, and the other used real nodes".to_owned()),
         (!is_mixed && starts[0] != starts[1], "the node startup times differ".to_owned()),
         (one.load != other.load, "the loads differ".to_owned()),
+        (before.warm_up_seconds != after.warm_up_seconds, "the warm-ups differ".to_owned()),
         (one.faults != other.faults, "the faults differ".to_owned()),
         (
             is_legacy_format(before) != is_legacy_format(after)

@@ -2,8 +2,11 @@
 
 use elasticity::{interval::IntervalStats, recorder::Intervals, sample::Totals};
 
-use super::{Results, Run};
-use crate::experiment::spec::Experiment;
+use super::{
+    Results, Run,
+    pareto::{MAX_OVERLAID_ARMS, ParetoFront},
+};
+use crate::experiment::spec::{Experiment, case::Case};
 
 /// Maximum number of samples stored per run in `results.json`. Summary metrics are computed before
 /// downsampling.
@@ -22,30 +25,64 @@ const MAX_CSV_DECISIONS: usize = 2_000_000;
 const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
 const DOWNSAMPLED_ROWS: usize = 200_000;
 
-/// Returns the downsampling intervals, in seconds, that keep the result files of `run_count` runs within
-/// their size limits.
-pub(crate) fn sampling_intervals(experiment: &Experiment, run_count: usize) -> Intervals {
-    let seconds = experiment.load.curve.duration().as_secs_f64().ceil() as usize;
-    let samples = (TOTAL_SAMPLE_BUDGET / run_count).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN);
-    let rows = if seconds * run_count <= MAX_FULL_RESOLUTION_ROWS {
-        1
-    } else {
-        (seconds * run_count).div_ceil(DOWNSAMPLED_ROWS)
-    };
-    Intervals { samples: seconds.div_ceil(samples), rows }
+/// Returns the downsampling intervals, in seconds, for a run of `case`. They keep the result files of an experiment
+/// with `run_count` runs within their size limits.
+pub(crate) fn sampling_intervals(experiment: &Experiment, case: &Case, run_count: usize) -> Intervals {
+    let samples = (case.load.seconds() as usize).div_ceil(samples_per_run(run_count));
+    Intervals { samples, rows: row_interval(experiment, run_count) }
+}
+
+/// Like [`sampling_intervals`], but with enough samples for a chart even in a large study. `case_run_count` is the
+/// number of runs of `case`.
+///
+/// The caller must apply [`Results::downsample_uncharted_runs`] to each case of a study.
+pub(crate) fn chart_intervals(
+    experiment: &Experiment,
+    case: &Case,
+    case_run_count: usize,
+    run_count: usize,
+) -> Intervals {
+    let charted_runs = experiment.cases.len() * experiment.arms.len().min(MAX_OVERLAID_ARMS);
+    let samples = sampling_intervals(experiment, case, case_run_count.max(charted_runs)).samples;
+    Intervals { samples, rows: row_interval(experiment, run_count) }
+}
+
+/// Returns the number of seconds that one row of `samples.csv` covers.
+pub(super) fn row_interval(experiment: &Experiment, run_count: usize) -> usize {
+    let longest_run = experiment.cases.iter().map(|case| case.load.seconds()).max().unwrap_or_default();
+    let seconds = longest_run as usize * run_count;
+    if seconds <= MAX_FULL_RESOLUTION_ROWS { 1 } else { seconds.div_ceil(DOWNSAMPLED_ROWS) }
+}
+
+fn samples_per_run(run_count: usize) -> usize {
+    (TOTAL_SAMPLE_BUDGET / run_count).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN)
 }
 
 /// Returns how many scaling decisions of each run are stored in `results.json`.
 pub(crate) fn max_stored_decisions(experiment: &Experiment) -> usize {
-    (TOTAL_DECISION_BUDGET / experiment.run_count()).clamp(MIN_DECISIONS_PER_RUN, MAX_DECISIONS_PER_RUN)
+    (TOTAL_DECISION_BUDGET / experiment.spec.run_count()).clamp(MIN_DECISIONS_PER_RUN, MAX_DECISIONS_PER_RUN)
 }
 
 /// Returns how many scaling decisions of each run are recorded for `decisions.csv`.
 pub(crate) fn max_csv_decisions(experiment: &Experiment) -> usize {
-    MAX_CSV_DECISIONS / experiment.run_count()
+    MAX_CSV_DECISIONS / experiment.spec.run_count()
 }
 
 impl Results {
+    /// Reduces the runs of a study's case that no chart shows to their share of the samples of `run_count` runs.
+    pub(crate) fn downsample_uncharted_runs(&mut self, case: &str, run_count: usize) {
+        let Some(case_results) = self.of_case(case) else { return };
+        let front = ParetoFront::from_results(&case_results);
+        let charted: Vec<&Run> =
+            front.best_points(MAX_OVERLAID_ARMS).iter().map(|point| point.runs.all[0]).collect();
+        for run in self.runs.iter_mut().filter(|run| run.case.as_deref() == Some(case)) {
+            let is_charted = charted.iter().any(|other| (&other.arm, other.repeat) == (&run.arm, run.repeat));
+            while !is_charted && run.samples.len() > samples_per_run(run_count) {
+                run.halve_samples();
+            }
+        }
+    }
+
     /// Halves the longest list of each run: its CSV rows, its samples or its scaling decisions.
     ///
     /// Returns `false` if no run could be reduced any further.
@@ -75,6 +112,14 @@ impl Run {
         }
     }
 
+    fn halve_samples(&mut self) {
+        let merged = merge_pairs(&self.interval_stats());
+        self.samples = worse_of_each_pair(&self.samples, |sample| &sample.totals);
+        for (sample, stats) in self.samples.iter_mut().zip(merged) {
+            sample.interval = Some(stats);
+        }
+    }
+
     fn halve_longest_list(&mut self) -> bool {
         let decision_count = self.decisions.len() + self.csv_only_decisions.len();
         if decision_count > self.samples.len().max(self.csv_rows.len()) {
@@ -87,11 +132,7 @@ impl Run {
             self.csv_row_stats = merge_pairs(&self.csv_row_stats);
             self.csv_rows = worse_of_each_pair(&self.csv_rows, |row| row);
         } else if self.samples.len() > 1 {
-            let merged = merge_pairs(&self.interval_stats());
-            self.samples = worse_of_each_pair(&self.samples, |sample| &sample.totals);
-            for (sample, stats) in self.samples.iter_mut().zip(merged) {
-                sample.interval = Some(stats);
-            }
+            self.halve_samples();
             self.csv_rows = Vec::new();
             self.csv_row_stats = Vec::new();
         } else {

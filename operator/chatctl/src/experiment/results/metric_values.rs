@@ -47,14 +47,14 @@ impl Column {
                  longer than the forecast horizon"
             }
             MetricCategory::Forecast => {
-                "only an arm with an objective reports forecasts, and not in a cluster: set `arm` to such an arm, \
-                 and use a load that is longer than the forecast horizon"
+                "only an arm with an objective, or a policy that returns them, reports forecasts, and not in a cluster: \
+                 set `arm` to such an arm, and use a load that is longer than the forecast horizon"
             }
         }
     }
 
     /// Returns this metric's values for `runs` in ascending order. The list is empty if any run has no value.
-    fn sorted_values(&self, results: &Results, runs: &ArmRuns<'_>) -> Vec<f64> {
+    pub(crate) fn sorted_values(&self, results: &Results, runs: &ArmRuns<'_>) -> Vec<f64> {
         let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.value_for(results, run)).collect();
         let mut values = values.unwrap_or_default();
         values.sort_by(f64::total_cmp);

@@ -1,5 +1,7 @@
 //! The results of an experiment, as stored in `results.json`, and their evaluation.
 
+pub(super) mod cases;
+pub(super) mod comparison;
 pub(super) mod conditions;
 pub(super) mod downsampling;
 pub(super) mod metric_values;
@@ -8,7 +10,7 @@ pub(super) mod simulation_check;
 pub(super) mod thresholds;
 pub(super) mod warnings;
 
-use std::{fs, num::NonZero, path::Path, time::Duration};
+use std::{fs, num::NonZero, path::Path};
 
 use anyhow::{Context, Result};
 use api::{ChatExperimentSpec, InitialState};
@@ -22,11 +24,18 @@ use elasticity::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::{conditions::RunConditions, simulation_check::SimulationCheck};
+use self::{cases::CaseRecord, conditions::RunConditions, simulation_check::SimulationCheck};
 use crate::experiment::{
     load::calendar::Calendar,
     scaling::Trial,
-    spec::{Experiment, thresholds::windows, warnings::settings_warnings},
+    spec::{
+        Experiment,
+        arm::Arm,
+        case::{Case, in_case},
+        parameters::Fields,
+        thresholds::windows,
+        warnings::settings_warnings,
+    },
 };
 
 pub(crate) const FILE: &str = "results.json";
@@ -46,9 +55,15 @@ pub(crate) struct Results {
     pub(crate) experiment: ChatExperimentSpec,
     #[serde(default = "default_initial_state")]
     pub(crate) begin: InitialState,
-    /// The dates of the load. `None` if the load has no dates, and in older result files.
+    /// The dates of the load. `None` if the load has no dates, in a study, and in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) calendar: Option<Calendar>,
+    /// Time at the start of each run that the metrics exclude. `None` if there is no warm-up, and in a study.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) warm_up_seconds: Option<u64>,
+    /// The cases of a study, in the order in which they run. Empty if the experiment is not a study.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) cases: Vec<CaseRecord>,
     /// Default startup time of a simulated chat node, in seconds. `None` if the runs were not simulated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) simulated_start_seconds: Option<f64>,
@@ -74,6 +89,9 @@ fn default_initial_state() -> InitialState {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FailedRun {
+    /// Name of the run's case. `None` if the experiment is not a study.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) case: Option<String>,
     pub(crate) arm: String,
     pub(crate) repeat: u32,
     pub(crate) cause: String,
@@ -83,7 +101,19 @@ pub(crate) struct FailedRun {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Run {
+    /// Name of the run's case. `None` if the experiment is not a study.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) case: Option<String>,
+    /// Name of the run's entry of `spec.loads`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) load: Option<String>,
+    /// Median of the run's entry of `spec.nodeStarts`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) node_start_seconds: Option<u64>,
     pub(crate) arm: String,
+    /// The arm's values of the swept fields. Empty in older result files.
+    #[serde(default, skip_serializing_if = "Fields::is_empty")]
+    pub(crate) parameters: Fields,
     pub(crate) repeat: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) seed: Option<u64>,
@@ -92,6 +122,7 @@ pub(crate) struct Run {
     /// Software versions and host load during the run. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) conditions: Option<RunConditions>,
+    /// The metrics of the time after the warm-up.
     pub(crate) summary: Summary,
     /// The metrics within the time windows of the experiment's thresholds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -136,28 +167,28 @@ impl Trial<'_> {
     pub(crate) fn recorder(&self, intervals: Intervals) -> Recorder {
         let mut recorder = Recorder::new(self.metrics_config(), intervals);
         recorder.set_max_decisions(downsampling::max_csv_decisions(self.experiment));
-        let windows = windows(&self.experiment.spec);
+        recorder.set_warm_up(self.case.warm_up_seconds);
+        let windows = windows(&self.experiment.spec, self.case);
         if windows.is_empty() {
             return recorder;
         }
         let ideal = self.ideal_autoscaler();
         for window in windows {
-            let seconds = window.from_seconds..window.to_seconds.unwrap_or(self.demand.seconds.len() as u64);
-            let replicas =
-                seconds.clone().map(|second| f64::from(ideal.replicas(Duration::from_secs(second))));
-            recorder.add_window(window, replicas.sum::<f64>() / seconds.count().max(1) as f64);
+            recorder.add_window(window, ideal.mean_replicas(window));
         }
         recorder
     }
 }
 
 impl Results {
-    pub(crate) fn new(experiment: &Experiment, intervals: Intervals) -> Self {
-        let mut notes = [experiment.load.notes.clone(), settings_warnings(experiment)].concat();
-        if intervals.rows > 1 {
+    /// Creates the empty results of an experiment that will have `run_count` runs.
+    pub(crate) fn new(experiment: &Experiment, run_count: usize) -> Self {
+        let mut notes = [experiment.load_notes(), settings_warnings(experiment)].concat();
+        let only_case = experiment.cases.first().filter(|case| case.label.is_none());
+        let row_interval = downsampling::row_interval(experiment, run_count);
+        if row_interval > 1 {
             notes.push(format!(
-                "samples.csv is downsampled to the worst second and the extremes of every {} s. The metrics still use every second. For full resolution, use fewer or shorter runs.",
-                intervals.rows
+                "samples.csv is downsampled to the worst second and the extremes of every {row_interval} s. The metrics still use every second. For full resolution, use fewer or shorter runs."
             ));
         }
         Self {
@@ -165,7 +196,9 @@ impl Results {
             name: experiment.name.clone(),
             experiment: experiment.spec.clone(),
             begin: experiment.initial_state(),
-            calendar: experiment.load.has_dates.then_some(experiment.load.calendar),
+            calendar: only_case.and_then(Case::recorded_calendar),
+            warm_up_seconds: only_case.map(|case| case.warm_up_seconds).filter(|seconds| *seconds > 0),
+            cases: experiment.cases.iter().filter_map(CaseRecord::of).collect(),
             simulated_start_seconds: None,
             check: None,
             cores: std::thread::available_parallelism().map_or(0, NonZero::get),
@@ -177,11 +210,18 @@ impl Results {
 
     pub(crate) fn note_interruption(&mut self) {
         let (arms, runs) = (self.experiment.arms.len(), self.runs.len());
-        let note = format!(
-            "Warning: the experiment was interrupted after {runs} run(s), and only {} of its {arms} arms completed a run. \
-             The metrics and recommendations cover only those arms.",
-            self.by_arm().len()
-        );
+        let note = if self.is_study() {
+            format!(
+                "Warning: the experiment was interrupted after {runs} run(s). The metrics cover only those runs, and \
+                 the results over all cases cover only the cases in which an arm ran."
+            )
+        } else {
+            format!(
+                "Warning: the experiment was interrupted after {runs} run(s), and only {} of its {arms} arms completed a run. \
+                 The metrics and recommendations cover only those arms.",
+                self.by_arm().len()
+            )
+        };
         self.notes.insert(0, note);
     }
 
@@ -202,6 +242,8 @@ impl Results {
     }
 
     /// Groups the runs by experiment arm, in the order of the manifest. Arms without runs are omitted.
+    ///
+    /// Split a study with [`Self::by_case`] first, because runs of different cases are not repeats of each other.
     pub(crate) fn by_arm(&self) -> Vec<ArmRuns<'_>> {
         let arms = self.experiment.arms.iter();
         arms.map(|arm| ArmRuns { arm, all: self.runs.iter().filter(|run| run.arm == arm.name).collect() })
@@ -223,9 +265,29 @@ impl Results {
                 "the history of {unread} channels could not be read, so they were not checked for lost messages"
             )
         });
-        let failed = self.failed.first().map(|failed| format!("arm {:?} failed", failed.arm));
+        let failed = self.failed.first().map(FailedRun::describe);
         let all: Vec<String> = [violations, unread, failed].into_iter().flatten().collect();
         (!all.is_empty()).then(|| all.join("; "))
+    }
+}
+
+impl FailedRun {
+    pub(crate) fn new(trial: &Trial<'_>, cause: String) -> Self {
+        Self {
+            case: trial.case.name().map(str::to_owned),
+            arm: trial.arm.name.clone(),
+            repeat: trial.repeat,
+            cause,
+        }
+    }
+
+    pub(crate) fn is_of(&self, case: &Case, arm: &Arm) -> bool {
+        self.case.as_deref() == case.name() && self.arm == arm.name
+    }
+
+    /// Says which arm failed in which case, without the cause.
+    pub(crate) fn describe(&self) -> String {
+        format!("arm {:?} failed{}", self.arm, in_case(self.case.as_deref()))
     }
 }
 
@@ -235,8 +297,13 @@ impl Run {
         let stored_count = decisions.len().min(downsampling::max_stored_decisions(trial.experiment));
         let csv_only_decisions = decisions.split_off(stored_count);
         decisions.shrink_to_fit();
+        let label = trial.case.label.as_ref();
         Self {
+            case: label.map(|label| label.name.clone()),
+            load: label.and_then(|label| label.load.clone()),
+            node_start_seconds: label.and_then(|label| label.node_start_seconds),
             arm: trial.arm.name.clone(),
+            parameters: trial.experiment.parameters.of_arm(&trial.arm.name),
             repeat: trial.repeat,
             seed: Some(trial.seed()),
             capacity: trial.arm.capacity,

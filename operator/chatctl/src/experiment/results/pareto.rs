@@ -1,6 +1,7 @@
 //! Computes the Pareto front of cost against client waiting time, and finds the cheapest arms that meet the
 //! objective.
 
+use api::ChatExperimentSpec;
 use serde_json::json;
 
 use super::{ArmRuns, Results};
@@ -14,7 +15,11 @@ use crate::experiment::{
 
 const DEFAULT_WAITING_PERCENT: f64 = 0.1;
 /// Maximum number of experiment arms shown in the terminal summary and in time-series charts.
-const MAX_HIGHLIGHTED_ARMS: usize = 12;
+pub(crate) const MAX_HIGHLIGHTED_ARMS: usize = 12;
+/// Maximum number of arms in a chart that overlays arms. More lines cannot be told apart.
+pub(crate) const MAX_OVERLAID_ARMS: usize = 5;
+/// Lowest waiting percentage that a logarithmic scale resolves. Less waiting counts as this value.
+pub(crate) const MIN_RESOLVED_WAITING_PERCENT: f64 = 0.0001;
 
 /// The median cost and client waiting time of one experiment arm.
 pub(crate) struct Point<'a> {
@@ -27,7 +32,7 @@ pub(crate) struct Point<'a> {
     pub(crate) is_on_front: bool,
     /// Whether one of this experiment arm's runs failed. The point then reflects only the runs that
     /// completed.
-    has_failed: bool,
+    pub(crate) has_failed: bool,
     /// Parsed configuration of the experiment arm, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }
@@ -53,6 +58,11 @@ pub(crate) struct ParetoFront<'a> {
     pub(crate) points: Vec<Point<'a>>,
     /// Maximum percentage of time that clients may spend waiting for a connection.
     pub(crate) max_waiting_percent: f64,
+}
+
+/// Returns the experiment's objective: the percentage of time that clients may spend waiting for a connection.
+pub(super) fn max_waiting_percent(spec: &ChatExperimentSpec) -> f64 {
+    spec.slo.as_ref().and_then(|slo| slo.waiting_percent).unwrap_or(DEFAULT_WAITING_PERCENT)
 }
 
 fn scaler_label(arm: Option<&Arm>) -> &'static str {
@@ -107,8 +117,7 @@ impl<'a> ParetoFront<'a> {
             point.is_on_front = point.waiting < min_waiting;
             min_waiting = min_waiting.min(point.waiting);
         }
-        let objective = results.experiment.slo.as_ref().and_then(|slo| slo.waiting_percent);
-        Self { points, max_waiting_percent: objective.unwrap_or(DEFAULT_WAITING_PERCENT) }
+        Self { points, max_waiting_percent: max_waiting_percent(&results.experiment) }
     }
 
     pub(crate) fn groups(&self) -> Vec<&'a str> {

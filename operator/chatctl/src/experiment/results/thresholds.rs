@@ -3,10 +3,13 @@
 use api::Threshold;
 use elasticity::statistics::{self, Difference};
 
-use super::{ArmRuns, Results, Run};
+use super::{ArmRuns, Results, Run, cases::CaseResults};
 use crate::experiment::{
     metrics::Column,
-    spec::thresholds::{applies_to_arm, parse_window},
+    spec::{
+        case::in_case,
+        thresholds::{applies_to_arm, parse_window},
+    },
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -16,8 +19,22 @@ pub(crate) struct ThresholdsViolated(String);
 /// Maximum number of threshold violations listed in the error message.
 const MAX_LISTED_VIOLATIONS: usize = 10;
 
-/// Checks the results against the experiment's thresholds. A metric without a value counts as a violation.
+/// Checks the results of each case against the experiment's thresholds. A metric without a value counts as a
+/// violation.
 pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
+    if results.experiment.thresholds.is_empty() {
+        return Ok(());
+    }
+    let mut violations: Vec<String> = results.by_case().iter().flat_map(violations_in).collect();
+    if violations.len() > MAX_LISTED_VIOLATIONS {
+        let more = violations.split_off(MAX_LISTED_VIOLATIONS).len();
+        violations.push(format!("and {more} more"));
+    }
+    if violations.is_empty() { Ok(()) } else { Err(ThresholdsViolated(violations.join("; "))) }
+}
+
+fn violations_in(case: &CaseResults<'_>) -> Vec<String> {
+    let results: &Results = &case.results;
     let arms = results.by_arm();
     let mut violations = Vec::new();
     for runs in &arms {
@@ -28,18 +45,15 @@ pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
             let base = arms.iter().find(|base| threshold.versus.as_ref() == Some(&base.arm.name));
             if let Err(violation) = check_arm(results, threshold, runs, base) {
                 violations.push(format!(
-                    "{} of {name}{} {violation}",
+                    "{} of {name}{}{} {violation}",
                     threshold.figure,
+                    in_case(case.name()),
                     describe_window(threshold)
                 ));
             }
         }
     }
-    if violations.len() > MAX_LISTED_VIOLATIONS {
-        let more = violations.split_off(MAX_LISTED_VIOLATIONS).len();
-        violations.push(format!("and {more} more"));
-    }
-    if violations.is_empty() { Ok(()) } else { Err(ThresholdsViolated(violations.join("; "))) }
+    violations
 }
 
 fn describe_window(threshold: &Threshold) -> String {
@@ -106,7 +120,8 @@ fn measure(
     runs: &ArmRuns<'_>,
     base: Option<&ArmRuns<'_>>,
 ) -> Result<Measurement, String> {
-    let window = parse_window(threshold, "threshold").map_err(|error| error.to_string())?;
+    let warm_up_seconds = results.warm_up_seconds.unwrap_or_default();
+    let window = parse_window(threshold, "threshold", warm_up_seconds).map_err(|error| error.to_string())?;
     let restrict = |runs: &ArmRuns<'_>| {
         let restricted: Option<Vec<Run>> = runs.all.iter().map(|run| run.metrics_within(window)).collect();
         restricted.ok_or("a run has no sample in the time window")

@@ -1,6 +1,7 @@
 //! Warnings about problems that occurred during an experiment's runs.
 
 use super::{Results, Run, conditions::RunConditions, metric_values::is_capacity_overstated};
+use crate::experiment::spec::case::in_case;
 
 /// Returns warnings about failed arms and about conditions that may have distorted the results.
 pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
@@ -11,9 +12,10 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
         .filter_map(|run| Some((run, run.last_sample_if_unrecovered()?)));
     let collapsed = collapsed.next().map(|(run, end)| {
         format!(
-            "The room of arm {:?} did not recover: at the end, {} of {} clients were connected, although its {} serving \
+            "The room of arm {:?}{} did not recover: at the end, {} of {} clients were connected, although its {} serving \
              nodes had capacity for {}.",
             run.arm,
+            in_case(run.case.as_deref()),
             end.connected,
             end.clients,
             end.serving,
@@ -30,10 +32,15 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
             run.arm
         )
     });
-    let failed = results
-        .failed
-        .iter()
-        .map(|run| format!("Arm {:?} failed in repeat {}: {}", run.arm, run.repeat, run.cause));
+    let failed = results.failed.iter().map(|run| {
+        format!(
+            "Arm {:?} failed in repeat {}{}: {}",
+            run.arm,
+            run.repeat,
+            in_case(run.case.as_deref()),
+            run.cause
+        )
+    });
     let others =
         [collapsed, graceful_kills, busy_host_warning(results), overstated_capacity_warning(results)];
     failed.chain(others.into_iter().flatten()).collect()

@@ -1,6 +1,7 @@
 //! Makes scaling decisions for rooms that the operator does not scale.
 
 pub(super) mod policy_process;
+mod policy_reply;
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use elasticity::{
     metrics::MetricsConfig,
     operator_model::OperatorModel,
     start_time::StartTime,
+    window::TimeWindow,
 };
 
 use self::policy_process::{PolicyFailed, PolicyProcess};
@@ -22,6 +24,7 @@ use crate::experiment::{
     spec::{
         Experiment,
         arm::{Arm, Scaler},
+        case::Case,
         hpa::Target,
     },
 };
@@ -34,6 +37,7 @@ pub(crate) const DEFAULT_START_TIME: StartTime = StartTime::constant(Duration::f
 #[derive(Clone, Copy)]
 pub(crate) struct Trial<'a> {
     pub(crate) experiment: &'a Experiment,
+    pub(crate) case: &'a Case,
     pub(crate) arm: &'a Arm,
     pub(crate) repeat: u32,
     pub(crate) demand: &'a Demand,
@@ -79,18 +83,19 @@ impl Trial<'_> {
 
     pub(crate) fn metrics_config(&self) -> MetricsConfig {
         let slo = self.experiment.spec.slo.as_ref();
+        let measured = TimeWindow { from_seconds: self.case.warm_up_seconds, to_seconds: None };
         MetricsConfig {
             capacity: self.arm.capacity,
             has_slo: slo.is_some(),
             acknowledged_within_ms: slo.and_then(|slo| slo.acknowledged_within_milliseconds),
-            ideal_mean_nodes: Some(self.ideal_autoscaler().mean_replicas()),
+            ideal_mean_nodes: Some(self.ideal_autoscaler().mean_replicas(measured)),
         }
     }
 
     /// Returns the number of chat nodes that the room starts with. A user-defined policy may still raise this
     /// number.
     pub(crate) fn initial_replicas(&self) -> u32 {
-        let Self { experiment, arm, demand, .. } = self;
+        let Self { experiment, case, arm, demand, .. } = self;
         if experiment.initial_state() == InitialState::Cold {
             return arm.min_nodes;
         }
@@ -98,10 +103,10 @@ impl Trial<'_> {
         let chosen = match &arm.scaler {
             Scaler::BuiltIn { is_dry_run: true, .. } => return arm.min_nodes,
             Scaler::BuiltIn { policy, schedule, .. } => {
-                let deliveries = (f64::from(clients) * experiment.load.messages_per_second).round() as u32;
+                let deliveries = (f64::from(clients) * case.load.messages_per_second).round() as u32;
                 let for_load =
                     policy.initial_replicas(Load { connections: clients, deliveries, ..Load::default() });
-                let start = experiment.load.calendar.start;
+                let start = case.load.calendar.start;
                 for_load.max(schedule.min_replicas_during(start, start))
             }
             Scaler::Hpa(hpa) => match hpa.target {
@@ -134,7 +139,7 @@ impl Trial<'_> {
     }
 
     pub(crate) fn scaling(&self) -> Result<Scaling, PolicyFailed> {
-        let Self { experiment, arm, .. } = self;
+        let Self { case, arm, .. } = self;
         Ok(match &arm.scaler {
             Scaler::Fixed | Scaler::BuiltIn { is_dry_run: true, .. } => Scaling::None,
             Scaler::BuiltIn { policy, schedule, .. } => Scaling::BuiltIn(Box::new(BuiltInScaling {
@@ -142,7 +147,7 @@ impl Trial<'_> {
                 policy: policy.clone(),
                 min: policy.min,
                 schedule: schedule.clone(),
-                calendar: experiment.load.calendar,
+                calendar: case.load.calendar,
             })),
             Scaler::Hpa(hpa) => hpa
                 .emulator_settings(arm.min_nodes, arm.max_nodes)

@@ -1,8 +1,7 @@
 //! Runs a user-defined scaling policy as a child process. The process reads one JSON observation per line,
-//! and replies to each with the desired number of nodes and an optional reason.
+//! and replies to each with the desired number of nodes and optionally a reason and a forecast.
 
 use std::{
-    cmp::Ordering,
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
     os::{fd::AsFd, unix::process::CommandExt},
     process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio},
@@ -10,18 +9,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anstream::eprint;
+use anstream::{eprint, eprintln};
 use autoscaler::{Decision, Observation};
-use chatctl::plugin::sanitize_line;
 use elasticity::controller::explained_decision;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::ioctl_fionbio,
     process::{Pid, Signal, kill_process_group},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::Trial;
+use super::{
+    Trial,
+    policy_reply::{Reply, truncate_for_message},
+};
+use crate::experiment::load::calendar::Calendar;
 
 /// Timeout for the first reply of the policy process. It is longer so that the process can load libraries and
 /// models.
@@ -30,7 +32,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that the policy process gets to save its state and exit after its stdin is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_LINE_BYTES: usize = 4_096;
-const MAX_QUOTED_CHARS: usize = 200;
 
 /// Error from a user-defined scaling policy. Only the experiment arm that uses the policy fails, and the
 /// other arms continue.
@@ -50,13 +51,13 @@ pub(crate) struct PolicyProcess {
     min_replicas: u32,
     max_replicas: u32,
     reply_timeout: Duration,
-}
-
-/// A valid reply of the policy process.
-struct Reply {
-    replicas: u32,
-    /// The `reason` field of the reply, or `Null` if it has none.
-    reason: Value,
+    arm_name: String,
+    capacity: u32,
+    /// Median node startup time, which is the default horizon of a forecast.
+    node_start: Duration,
+    calendar: Calendar,
+    /// Whether the user was already warned of an unusable part of a reply.
+    has_warned: bool,
 }
 
 enum ExchangeError {
@@ -98,6 +99,8 @@ impl PolicyProcess {
             "maxConnections": arm.capacity,
             "minReplicas": arm.min_nodes,
             "maxReplicas": arm.max_nodes,
+            "nodeStartSeconds": trial.start_time.median.as_secs_f64(),
+            "nodeStartP95Seconds": trial.start_time.p95.as_secs_f64(),
             "seed": trial.seed(),
             "parameters": policy.parameters,
         })
@@ -112,6 +115,11 @@ impl PolicyProcess {
             min_replicas: arm.min_nodes,
             max_replicas: arm.max_nodes,
             reply_timeout: FIRST_REPLY_TIMEOUT,
+            arm_name: arm.name.clone(),
+            capacity: arm.capacity,
+            node_start: trial.start_time.median,
+            calendar: trial.case.load.calendar,
+            has_warned: false,
         };
         // Use non-blocking writes, so that a policy that does not read cannot block the experiment.
         if let Some(input) = &process.input {
@@ -127,9 +135,10 @@ impl PolicyProcess {
     ) -> Result<Decision, PolicyFailed> {
         let (serving, connections) = observation.count_nodes_and_connections();
         let line = format!(
-            "{},\"seconds\":{},\"replicas\":{},\"serving\":{serving},\"connections\":{connections},\"refusing\":{},\"nodes\":{:?}}}\n",
+            "{},\"seconds\":{},\"time\":\"{}\",\"replicas\":{},\"serving\":{serving},\"connections\":{connections},\"refusing\":{},\"nodes\":{:?}}}\n",
             self.json_prefix,
             now.as_secs(),
+            self.calendar.rounded_at(now.as_secs() as f64),
             observation.replicas,
             observation.accepting_nodes().filter(|load| load.is_overrun).count(),
             observation.accepting_nodes().map(|load| load.connections).collect::<Vec<_>>(),
@@ -142,12 +151,9 @@ impl PolicyProcess {
             _ => self.read_reply(deadline),
         };
         let cause = match reply
-            .and_then(|reply| parse_reply(&reply).ok_or(ExchangeError::InvalidReply(reply)))
+            .and_then(|reply| Reply::parse(&reply).ok_or(ExchangeError::InvalidReply(reply)))
         {
-            Ok(reply) => {
-                let replicas = reply.replicas.clamp(self.min_replicas, self.max_replicas);
-                return Ok(explained_decision(observation, replicas, || reply.explain(replicas)));
-            }
+            Ok(reply) => return Ok(self.decision_for(&reply, observation)),
             Err(ExchangeError::Timeout) => format!(
                 "did not reply within {} s: it must read each input line, reply with one line, and flush stdout",
                 timeout.as_secs()
@@ -159,6 +165,20 @@ impl PolicyProcess {
             Err(ExchangeError::Exited) => self.describe_exit(),
         };
         Err(PolicyFailed(format!("{} s into the run, the policy process {cause}", now.as_secs())))
+    }
+
+    fn decision_for(&mut self, reply: &Reply, observation: &Observation) -> Decision {
+        // An unusable part of a reply does not fail the arm, because released versions accept any further keys.
+        if let Some(problem) = reply.problem.as_ref().filter(|_| !self.has_warned) {
+            eprintln!("Warning: the policy of arm {:?} {problem}.", self.arm_name);
+            self.has_warned = true;
+        }
+        let replicas = reply.replicas.clamp(self.min_replicas, self.max_replicas);
+        let forecast = reply.forecast.as_ref().map(|forecast| {
+            let capacity = f64::from(replicas) * f64::from(self.capacity);
+            forecast.with_defaults(observation.total_connections() as f64, capacity, self.node_start)
+        });
+        Decision { forecast, ..explained_decision(observation, replicas, || reply.explain(replicas)) }
     }
 
     fn write(&mut self, mut line: &[u8], deadline: Instant) -> Result<(), ExchangeError> {
@@ -258,36 +278,4 @@ fn forward_stderr(stderr: ChildStderr) -> String {
         line.clear();
     }
     last
-}
-
-/// Parses a reply of the form `3`, `3.0`, `{"replicas": 3}` or `{"replicas": 3, "reason": "..."}`.
-fn parse_reply(line: &str) -> Option<Reply> {
-    let mut reply: Value = serde_json::from_str(line).ok()?;
-    let number = reply.get("replicas").unwrap_or(&reply).as_f64()?;
-    let reason = reply.get_mut("reason").map(Value::take).unwrap_or_default();
-    (number >= 0.0 && number.fract() == 0.0).then_some(Reply { replicas: number as u32, reason })
-}
-
-impl Reply {
-    /// Returns the reason for scaling to `replicas`, which is the requested number clamped to the arm's bounds.
-    fn explain(&self, replicas: u32) -> String {
-        let format_reason = |text: &str| format!(": {}", truncate_for_message(&sanitize_line(text.trim())));
-        let own_reason = match &self.reason {
-            Value::Null => String::new(),
-            Value::String(text) => format_reason(text),
-            other => format_reason(&other.to_string()),
-        };
-        let bound = match self.replicas.cmp(&replicas) {
-            Ordering::Equal => String::new(),
-            Ordering::Less => format!("; the minimum is {replicas}"),
-            Ordering::Greater => format!("; the maximum is {replicas}"),
-        };
-        format!("the policy program returned {}{own_reason}{bound}", self.replicas)
-    }
-}
-
-fn truncate_for_message(text: &str) -> String {
-    text.char_indices()
-        .nth(MAX_QUOTED_CHARS)
-        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }

@@ -38,7 +38,7 @@ pub(crate) struct SimulateOptions {
     /// in the simulation, unless the manifest sets `nodeStart`.
     #[arg(long)]
     measured: Option<PathBuf>,
-    /// Node startup time, such as 90s. Overrides `spec.nodeStart`. Pods start more slowly than local
+    /// Node startup time, such as 90s. Overrides `spec.nodeStart` and `spec.nodeStarts`. Pods start more slowly than local
     /// processes, especially if they need a new Kubernetes node.
     #[arg(long)]
     node_start: Option<Span>,
@@ -97,7 +97,7 @@ fn accuracy_warning(experiment: &Experiment, check: Option<&SimulationCheck>) ->
             format!("Warning: the simulation failed validation against real runs: {failure}.")
         });
     }
-    let start = match experiment.arms.iter().all(|arm| arm.start_time.is_some()) {
+    let start = match experiment.arms.iter().all(|arm| experiment.cases[0].start_time_of(arm).is_some()) {
         true => String::new(),
         false => format!(
             " Nodes are assumed to start in {} s unless nodeStart is set.",

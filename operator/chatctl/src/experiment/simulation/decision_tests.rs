@@ -21,16 +21,18 @@ const HPA: &str = "hpa: {maxReplicas: 9, connectionsPerNode: 50}";
 fn recording(load: &str, arm: &str, extra_fields: &[&str]) -> Recording {
     let text = manifest(100, load, &format!("[{{name: a, {arm}}}]")) + "  " + &extra_fields.join("\n  ");
     let experiment = &parse(&text, Path::new(".")).unwrap();
-    let (arm, demand) = (&experiment.arms[0], &experiment.load.demand(1));
+    let (case, arm) = (&experiment.cases[0], &experiment.arms[0]);
+    let demand = &case.load.demand(1);
     let trial = Trial {
         experiment,
+        case,
         arm,
         repeat: 1,
         demand,
         start_time: arm.start_time.unwrap_or(DEFAULT_START_TIME),
     };
     let recording =
-        record_run(&trial, downsampling::sampling_intervals(experiment, 1), &AtomicBool::new(false));
+        record_run(&trial, downsampling::sampling_intervals(experiment, case, 1), &AtomicBool::new(false));
     recording.unwrap_or_else(|_| panic!("the simulation failed: {text}"))
 }
 
@@ -90,8 +92,9 @@ fn an_operator_restart_pauses_only_the_built_in_autoscaler() {
 fn a_restarted_autoscaler_has_forgotten_the_recent_load() {
     let arms = "[{name: a, room: {autoscaling: {maxReplicas: 9, objective: {waitingPercent: 0.1}}}}]";
     let experiment = &parse(&manifest(100, PULSE, arms), Path::new(".")).unwrap();
-    let (arm, demand) = (&experiment.arms[0], &experiment.load.demand(1));
-    let trial = Trial { experiment, arm, repeat: 1, demand, start_time: DEFAULT_START_TIME };
+    let (case, arm) = (&experiment.cases[0], &experiment.arms[0]);
+    let demand = &case.load.demand(1);
+    let trial = Trial { experiment, case, arm, repeat: 1, demand, start_time: DEFAULT_START_TIME };
     let decide = |scaling: &mut Scaling, second: u32, connections: u32| {
         let nodes = vec![Some(Load { connections, ..Load::default() }); 4];
         let observation = Observation { replicas: 4, nodes, is_healthy: true };

@@ -28,12 +28,15 @@ use crate::experiment::{
     spec::{
         Experiment,
         arm::{Arm, Scaler},
+        case::Case,
     },
 };
 
 /// Maximum number of simulated chat nodes. It is ten times the maximum size of a real room.
 const MAX_NODES: u32 = 100_000;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum number of runs per core in a batch of cases, so that cores are rarely idle at the end of a batch.
+const MIN_BATCH_RUNS_PER_CORE: usize = 8;
 
 /// Paths of the ChatRoom fields that the simulation ignores, because it does not model pods, CPU, storage or
 /// messages.
@@ -58,19 +61,34 @@ impl From<PolicyFailed> for SimulationError {
     }
 }
 
-/// The generated client load for one repetition of the experiment. All simulated runs in that repetition
-/// share it.
+/// One repeat of one case. All arms run once in each round, with the same clients.
+#[derive(Clone, Copy)]
+struct Round<'a> {
+    case: &'a Case,
+    repeat: u32,
+    intervals: Intervals,
+}
+
+/// The generated client load for one round. All simulated runs in that round share it.
 #[derive(Default)]
 struct SharedDemand {
-    repeat_index: usize,
+    round_index: usize,
     demand: Arc<OnceLock<Demand>>,
 }
 
-/// The runs that the simulation threads have finished so far.
+/// The runs of a batch that the simulation threads have finished so far.
 struct Progress {
     /// The index and the outcome of each finished run, in order of completion.
     finished: Vec<(usize, Result<Run, FailedRun>)>,
     last_reported_at: Instant,
+}
+
+/// The inputs that all runs of a simulation share.
+struct Simulator<'a> {
+    experiment: &'a Experiment,
+    default_start_time: StartTime,
+    run_count: usize,
+    is_interrupted: &'a AtomicBool,
 }
 
 /// Simulates all runs of the experiment in parallel.
@@ -82,73 +100,91 @@ pub(crate) fn simulate(
     start_time: StartTime,
     is_interrupted: &AtomicBool,
 ) -> Results {
-    let repeats = if is_stochastic(experiment) { experiment.spec.repeats } else { 1 };
-    let count = experiment.arms.len() * repeats as usize;
-    let intervals = downsampling::sampling_intervals(experiment, count);
-    let mut results = Results::new(experiment, intervals);
+    let runs_in = |case: &Case| experiment.arms.len() * repeats(experiment, case) as usize;
+    let run_count = experiment.cases.iter().map(runs_in).sum();
+    let mut results = Results::new(experiment, run_count);
     results.simulated_start_seconds = Some(start_time.median.as_secs_f64());
-    results.notes.extend(model_limitations(experiment, repeats));
+    results.notes.extend(model_limitations(experiment));
 
-    // All arms of a repeat share one generated demand, which is freed when the last of them finishes.
-    let shared = Mutex::new(SharedDemand::default());
-    let next_index = AtomicUsize::new(0);
-    let progress = Mutex::new(Progress { finished: Vec::new(), last_reported_at: Instant::now() });
-    let work = || {
-        loop {
-            let (index, demand) = {
-                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                let index = next_index.fetch_add(1, Ordering::Relaxed);
-                let repeat_index = index / experiment.arms.len();
-                if shared.repeat_index != repeat_index {
-                    *shared = SharedDemand { repeat_index, demand: Arc::default() };
-                }
-                (index, shared.demand.clone())
-            };
-            if index >= count || is_interrupted.load(Ordering::Relaxed) {
-                return;
-            }
-            let arm = &experiment.arms[index % experiment.arms.len()];
-            let repeat = (index / experiment.arms.len()) as u32 + 1;
-            let demand = demand.get_or_init(|| experiment.load.demand(experiment.seed(repeat)));
-            let trial =
-                Trial { experiment, arm, repeat, demand, start_time: arm.start_time.unwrap_or(start_time) };
-            let lock_progress = || progress.lock().unwrap_or_else(PoisonError::into_inner);
-            let has_failed = lock_progress()
-                .finished
-                .iter()
-                .any(|(_, run)| matches!(run, Err(FailedRun { arm: name, .. }) if *name == arm.name));
-            if has_failed {
-                continue;
-            }
-            let run = match simulate_run(&trial, intervals, is_interrupted) {
-                Ok(run) => Ok(run),
-                Err(SimulationError::Failed(cause)) => {
-                    Err(FailedRun { arm: arm.name.clone(), repeat, cause })
-                }
-                Err(SimulationError::Interrupted) => return,
-            };
-            let Progress { finished, last_reported_at } = &mut *lock_progress();
-            finished.push((index, run));
-            if last_reported_at.elapsed() >= PROGRESS_INTERVAL {
-                eprintln!("  {} of {count} runs finished", finished.len());
-                *last_reported_at = Instant::now();
-            }
+    // The cases run in batches, so that the samples that no chart needs are freed early.
+    let simulator = Simulator { experiment, default_start_time: start_time, run_count, is_interrupted };
+    let cases_per_batch = (MIN_BATCH_RUNS_PER_CORE * results.cores.max(1)).div_ceil(experiment.arms.len());
+    for cases in experiment.cases.chunks(cases_per_batch) {
+        let mut rounds = Vec::new();
+        for case in cases {
+            let intervals = downsampling::chart_intervals(experiment, case, runs_in(case), run_count);
+            rounds.extend((1..=repeats(experiment, case)).map(|repeat| Round { case, repeat, intervals }));
         }
-    };
-    thread::scope(|scope| {
-        for _ in 0..results.cores.clamp(1, count) {
-            scope.spawn(work);
-        }
-    });
-    let mut runs = progress.into_inner().unwrap_or_else(PoisonError::into_inner).finished;
-    runs.sort_by_key(|(index, _)| *index);
-    for (_, run) in runs {
-        match run {
-            Ok(run) => results.runs.push(run),
-            Err(failed) => results.failed.push(failed),
+        simulator.run_batch(&rounds, &mut results);
+        for name in cases.iter().filter_map(Case::name) {
+            results.downsample_uncharted_runs(name, run_count);
         }
     }
     results
+}
+
+impl Simulator<'_> {
+    /// Simulates every arm in each of `rounds`, and appends the runs to `results` in that order.
+    fn run_batch(&self, rounds: &[Round<'_>], results: &mut Results) {
+        let Self { experiment, default_start_time, run_count, is_interrupted } = *self;
+        let arm_count = experiment.arms.len();
+        let earlier_runs = results.runs.len() + results.failed.len();
+        // All arms of a round share one generated demand, which is freed when the last of them finishes.
+        let shared = Mutex::new(SharedDemand::default());
+        let next_index = AtomicUsize::new(0);
+        let progress = Mutex::new(Progress { finished: Vec::new(), last_reported_at: Instant::now() });
+        let lock_progress = || progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let work = || {
+            loop {
+                let (index, demand) = {
+                    let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                    let index = next_index.fetch_add(1, Ordering::Relaxed);
+                    let round_index = index / arm_count;
+                    if shared.round_index != round_index {
+                        *shared = SharedDemand { round_index, demand: Arc::default() };
+                    }
+                    (index, shared.demand.clone())
+                };
+                let round = rounds.get(index / arm_count).filter(|_| !is_interrupted.load(Ordering::Relaxed));
+                let Some(&Round { case, repeat, intervals }) = round else { return };
+                let arm = &experiment.arms[index % arm_count];
+                let has_failed = lock_progress()
+                    .finished
+                    .iter()
+                    .any(|(_, run)| run.as_ref().is_err_and(|failed| failed.is_of(case, arm)));
+                if has_failed {
+                    continue;
+                }
+                let demand = demand.get_or_init(|| case.load.demand(experiment.seed(repeat)));
+                let start_time = case.start_time_of(arm).unwrap_or(default_start_time);
+                let trial = Trial { experiment, case, arm, repeat, demand, start_time };
+                let run = match simulate_run(&trial, intervals, is_interrupted) {
+                    Ok(run) => Ok(run),
+                    Err(SimulationError::Failed(cause)) => Err(FailedRun::new(&trial, cause)),
+                    Err(SimulationError::Interrupted) => return,
+                };
+                let Progress { finished, last_reported_at } = &mut *lock_progress();
+                finished.push((index, run));
+                if last_reported_at.elapsed() >= PROGRESS_INTERVAL {
+                    eprintln!("  {} of {run_count} runs finished", earlier_runs + finished.len());
+                    *last_reported_at = Instant::now();
+                }
+            }
+        };
+        thread::scope(|scope| {
+            for _ in 0..results.cores.clamp(1, rounds.len() * arm_count) {
+                scope.spawn(work);
+            }
+        });
+        let mut runs = std::mem::take(&mut lock_progress().finished);
+        runs.sort_by_key(|(index, _)| *index);
+        for (_, run) in runs {
+            match run {
+                Ok(run) => results.runs.push(run),
+                Err(failed) => results.failed.push(failed),
+            }
+        }
+    }
 }
 
 pub(crate) fn simulate_run(
@@ -164,7 +200,7 @@ fn record_run(
     intervals: Intervals,
     is_interrupted: &AtomicBool,
 ) -> Result<Recording, SimulationError> {
-    let Trial { experiment, arm, demand, start_time, .. } = *trial;
+    let Trial { experiment, case, arm, demand, start_time, .. } = *trial;
     let initial_replicas = check_node_limit(trial.initial_replicas())?;
     let (scaling, nodes) = trial.start(initial_replicas)?;
     let scenario = Scenario {
@@ -175,7 +211,7 @@ fn record_run(
         capacity: arm.capacity,
         start_time,
         rebalance_rate: arm.room.node.rebalance_rate,
-        messages_per_second: experiment.load.messages_per_second,
+        messages_per_second: case.load.messages_per_second,
         is_stateful: arm.is_stateful(),
     };
     let mut controller = SupervisedScaling { scaling, is_interrupted };
@@ -214,18 +250,21 @@ fn check_node_limit(nodes: u32) -> Result<u32, SimulationError> {
     }
 }
 
-/// Returns whether the experiment involves randomness, so that repeats can give different results.
-fn is_stochastic(experiment: &Experiment) -> bool {
+/// Returns how often each arm runs in `case`. A case without randomness runs once, because its repeats would be
+/// identical.
+fn repeats(experiment: &Experiment, case: &Case) -> u32 {
     let is_arm_stochastic = |arm: &Arm| {
-        arm.start_time.is_some_and(|start| start.p95 > start.median)
+        case.start_time_of(arm).is_some_and(|start| start.p95 > start.median)
             || matches!(arm.scaler, Scaler::Program(_))
     };
-    experiment.load.mean_session_duration.is_some() || experiment.arms.iter().any(is_arm_stochastic)
+    let is_stochastic =
+        case.load.mean_session_duration.is_some() || experiment.arms.iter().any(is_arm_stochastic);
+    if is_stochastic { experiment.spec.repeats } else { 1 }
 }
 
 /// Returns notes for the user about settings that the simulation ignores or only approximates.
-fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
-    let Experiment { spec, arms, .. } = experiment;
+fn model_limitations(experiment: &Experiment) -> Vec<String> {
+    let Experiment { spec, arms, cases, .. } = experiment;
     let configured_paths: Vec<String> = arms.iter().flat_map(Arm::explicit_field_paths).collect();
     let is_configured = |field: &&str| configured_paths.iter().any(|path| path.starts_with(field));
     let mut ignored: Vec<String> =
@@ -233,12 +272,15 @@ fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     if spec.slo.as_ref().is_some_and(|slo| slo.acknowledged_within_milliseconds.is_some()) {
         ignored.push("slo.acknowledgedWithinMilliseconds (only connections count for the SLO)".to_owned());
     }
-    if spec.load.channel_size != api::Load::DEFAULT_CHANNEL_SIZE {
+    if spec.all_loads().any(|load| load.channel_size != api::Load::DEFAULT_CHANNEL_SIZE) {
         ignored.push("load.channelSize".to_owned());
     }
-    if spec.load.resources.is_some() {
+    if spec.all_loads().any(|load| load.resources.is_some()) {
         ignored.push("load.resources".to_owned());
     }
+    let unrepeated = cases.iter().filter(|case| repeats(experiment, case) < spec.repeats).count();
+    let scope =
+        if unrepeated < cases.len() { format!(" in {unrepeated} of the cases") } else { String::new() };
     let notes = [
         (!ignored.is_empty()).then(|| format!("The simulation does not model messages, CPU or pods, so it ignores {}.", ignored.join(", "))),
         arms.iter().any(Arm::is_stateful).then(|| {
@@ -246,9 +288,9 @@ fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
              transfers are not simulated, so include the transfer time in the arm's nodeStart."
                 .to_owned()
         }),
-        (repeats < spec.repeats).then(|| {
+        (unrepeated > 0).then(|| {
             format!(
-                "Each arm ran once, not {} times, because the simulation is deterministic unless load.visits or nodeStart.p95 is set.",
+                "Each arm ran once{scope}, not {} times, because the simulation is deterministic unless load.visits or nodeStart.p95 is set.",
                 spec.repeats
             )
         }),

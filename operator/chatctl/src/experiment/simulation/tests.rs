@@ -223,6 +223,22 @@ fn a_policy_receives_observations_and_sets_the_replica_count() {
 }
 
 #[test]
+fn a_policy_receives_the_date_and_the_node_startup_time_and_its_forecast_is_scored() {
+    let script = r#"while read line; do case "$line" in
+        *'"nodeStartSeconds":20.0'*'"time":"2026-01-26T06:00:30Z"'*) echo '{"replicas": 3, "forecast": 110}';;
+        *) echo '{"replicas": 2, "forecast": {"expected": 110, "horizonSeconds": 5}}';; esac; done"#;
+    let results = results(
+        r#"{csv: "2026-01-26T06:00:00Z,100\n2026-01-26T06:01:00Z,100"}"#,
+        &format!("[{{name: own, policy: {{command: [sh, -c, {script:?}], maxReplicas: 9}}}}]"),
+        &["nodeStart: {median: 20s}"],
+    );
+    let run = &results.runs[0];
+    assert_eq!(run.summary.forecast_error_percent, Some(10.0));
+    let forecast = run.decisions[0].forecast.unwrap();
+    assert_eq!((run.decisions[0].seconds, forecast.horizon_seconds, forecast.headroom), (30.0, 20.0, 190.0));
+}
+
+#[test]
 fn a_policy_sets_the_initial_size_of_a_warm_room() {
     assert_eq!(with_policy("while read line; do echo 6; done").runs[0].csv_rows[0].serving, 6);
 }
@@ -230,7 +246,12 @@ fn a_policy_sets_the_initial_size_of_a_warm_room() {
 #[test]
 fn an_arm_that_failed_is_not_recommended() {
     let mut results = results(STEP, "[{name: a, room: {replicas: [4, 5, 6]}}]", &[]);
-    results.failed.push(FailedRun { arm: "a (replicas 4)".to_owned(), repeat: 2, cause: String::new() });
+    results.failed.push(FailedRun {
+        case: None,
+        arm: "a (replicas 4)".to_owned(),
+        repeat: 2,
+        cause: String::new(),
+    });
     assert!(terminal::summary(&results).contains("waiting is a (replicas 5)"));
 }
 

@@ -84,10 +84,18 @@ pub(super) fn compare_with_real_runs(measured: &Results) -> Result<SimulationChe
             let others = measured.runs.iter().filter(|run| !std::ptr::eq(*run, real));
             let fitted =
                 || Some(StartTime::constant(Duration::from_secs_f64(median_startup_seconds(others)?)));
-            let Some(start_time) = arm.start_time.or_else(fitted) else { continue };
-            let demand = experiment.load.demand(experiment.seed(real.repeat));
-            let trial =
-                Trial { experiment: &experiment, arm, repeat: real.repeat, demand: &demand, start_time };
+            let case = experiment.cases.iter().find(|case| case.name() == real.case.as_deref());
+            let case = case.context("a run belongs to a case that the experiment does not have")?;
+            let Some(start_time) = case.start_time_of(arm).or_else(fitted) else { continue };
+            let demand = case.load.demand(experiment.seed(real.repeat));
+            let trial = Trial {
+                experiment: &experiment,
+                case,
+                arm,
+                repeat: real.repeat,
+                demand: &demand,
+                start_time,
+            };
             match simulate_run(&trial, Intervals { samples: usize::MAX, rows: 1 }, &AtomicBool::new(false)) {
                 Ok(simulated) => pairs.push((real, simulated)),
                 Err(SimulationError::Failed(cause)) => bail!("arm {:?}: {cause}", arm.name),

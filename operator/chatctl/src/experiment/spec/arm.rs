@@ -67,6 +67,13 @@ fn merge_room_fields(base: &mut Map<String, Value>, overrides: &Map<String, Valu
     }
 }
 
+/// Returns the ChatRoom spec of an arm: the experiment's shared `room` with the arm's overrides.
+pub(super) fn merged_room(spec: &ChatExperimentSpec, arm: &api::Arm) -> Map<String, Value> {
+    let mut room = spec.room.clone();
+    merge_room_fields(&mut room, &arm.room);
+    room
+}
+
 /// Appends the dotted path of every leaf field in `value` to `paths`.
 fn collect_field_paths(path: &str, value: &Value, paths: &mut Vec<String>) {
     match value {
@@ -79,12 +86,12 @@ fn collect_field_paths(path: &str, value: &Value, paths: &mut Vec<String>) {
     }
 }
 
-pub(super) fn parse_start_time(spec: &api::NodeStartupTime) -> Result<StartTime> {
-    let median = parse_duration(&spec.median.0, "nodeStart.median")?;
-    let p95 = spec.p95.as_ref().map_or(Ok(median), |p95| parse_duration(&p95.0, "nodeStart.p95"))?;
-    ensure!(p95 >= median, "nodeStart.p95 must be at least the median");
-    ensure!(!median.is_zero() || p95.is_zero(), "nodeStart.median must be at least 1s");
-    ensure!(p95 <= MAX_START_TIME, "nodeStart: median and p95 must be at most 1h");
+pub(super) fn parse_start_time(spec: &api::NodeStartupTime, path: &str) -> Result<StartTime> {
+    let median = parse_duration(&spec.median.0, &format!("{path}.median"))?;
+    let p95 = spec.p95.as_ref().map_or(Ok(median), |p95| parse_duration(&p95.0, &format!("{path}.p95")))?;
+    ensure!(p95 >= median, "{path}.p95 must be at least the median");
+    ensure!(!median.is_zero() || p95.is_zero(), "{path}.median must be at least 1s");
+    ensure!(p95 <= MAX_START_TIME, "{path}: median and p95 must be at most 1h");
     Ok(StartTime { median, p95 })
 }
 
@@ -148,8 +155,7 @@ fn parse_scaler(room: &ChatRoomSpec, arm: &api::Arm) -> Result<BoundedScaler> {
 
 impl Arm {
     pub(crate) fn from_spec(spec: &ChatExperimentSpec, arm: &api::Arm) -> Result<Self> {
-        let mut raw_room = spec.room.clone();
-        merge_room_fields(&mut raw_room, &arm.room);
+        let raw_room = merged_room(spec, arm);
         let mut complete = raw_room.clone();
         complete.entry("mode").or_insert_with(|| json!({"stateless": {"store": {"managed": {}}}}));
         let capacity = complete.get("node").and_then(|node| node.get("maxConnections"));
@@ -169,8 +175,9 @@ impl Arm {
             ),
         };
         let has_kill_faults = spec.faults.iter().any(|fault| fault.kill_nodes.is_some());
+        let node_start = arm.node_start.as_ref().or(spec.node_start.as_ref());
         let start_time =
-            arm.node_start.as_ref().or(spec.node_start.as_ref()).map(parse_start_time).transpose()?;
+            node_start.map(|node_start| parse_start_time(node_start, "nodeStart")).transpose()?;
         let name = arm.name.clone();
         Ok(Self {
             name,

@@ -5,6 +5,7 @@ use anyhow::{Result, bail, ensure};
 use super::{
     Experiment,
     arm::{Arm, Scaler},
+    case::Case,
     hpa::Target,
 };
 
@@ -70,11 +71,13 @@ pub(crate) fn ensure_can_be_simulated(arm: &Arm) -> Result<()> {
 }
 
 fn ensure_fits_process(experiment: &Experiment) -> Result<()> {
-    let clients = experiment.load.curve.peak_clients();
-    ensure!(
-        clients <= MAX_CLIENTS,
-        "spec.load: too many clients: the load peaks at {clients}, and the maximum is {MAX_CLIENTS}"
-    );
+    for Case { load, load_path, .. } in &experiment.cases {
+        let clients = load.curve.peak_clients();
+        ensure!(
+            clients <= MAX_CLIENTS,
+            "{load_path}: too many clients: the load peaks at {clients}, and the maximum is {MAX_CLIENTS}"
+        );
+    }
     Ok(())
 }
 
@@ -90,9 +93,11 @@ pub(crate) fn ensure_runs_on(os: &str, arm: &Arm) -> Result<()> {
 
 pub(crate) fn ensure_fits_host(experiment: &Experiment) -> Result<()> {
     ensure_fits_process(experiment)?;
+    let peak_clients =
+        experiment.loads.iter().map(|load| load.curve.peak_clients()).max().unwrap_or_default();
     for arm in &experiment.arms {
         let nodes = match arm.scaler {
-            Scaler::Hindsight { .. } => experiment.load.curve.peak_clients().div_ceil(arm.capacity),
+            Scaler::Hindsight { .. } => peak_clients.div_ceil(arm.capacity),
             _ => arm.max_nodes,
         };
         ensure!(
@@ -105,6 +110,16 @@ pub(crate) fn ensure_fits_host(experiment: &Experiment) -> Result<()> {
 }
 
 pub(crate) fn ensure_fits_cluster(experiment: &Experiment) -> Result<()> {
+    ensure!(
+        experiment.spec.node_starts.is_empty(),
+        "spec.nodeStarts is not supported in a cluster, where pods have a real startup time: remove the field, or use `chatctl experiment run` or `chatctl experiment simulate`"
+    );
+    let mut resources = experiment.spec.all_loads().filter_map(|load| load.resources.as_ref());
+    let first_resources = resources.next();
+    ensure!(
+        resources.all(|other| Some(other) == first_resources),
+        "spec.loads: the loads have different resources, but one pod generates all of them: set resources in only one load"
+    );
     for Arm { name, scaler, start_time, .. } in &experiment.arms {
         ensure!(
             !matches!(scaler, Scaler::Program(_)),

@@ -1,8 +1,10 @@
 //! Parses and validates an experiment manifest into an [`Experiment`].
 
 pub(super) mod arm;
+pub(super) mod case;
 pub(super) mod hpa;
 pub(super) mod limits;
+pub(super) mod parameters;
 pub(super) mod sweep;
 pub(super) mod thresholds;
 pub(super) mod warnings;
@@ -20,26 +22,31 @@ use elasticity::{simulation::Fault, start_time::StartTime};
 use kube::Resource;
 use serde_json::Value;
 
-use self::{arm::Arm, yaml::deserialize_strict};
+use self::{arm::Arm, case::Case, parameters::Parameters, yaml::deserialize_strict};
 use crate::experiment::{
     input::{parse_duration, read_bytes},
     load::{self, Load},
 };
 
 const MAX_REPEATS: u32 = 1_000;
+const MAX_RUNS: usize = 1_000_000;
 
 /// A parsed and validated experiment.
 #[derive(Clone, Debug)]
 pub(crate) struct Experiment {
     pub(crate) name: String,
-    /// The spec from the manifest. Parameter sweeps have been expanded, and a referenced load file has been
+    /// The spec from the manifest. Parameter sweeps have been expanded, and referenced load files have been
     /// inlined.
     pub(crate) spec: ChatExperimentSpec,
     pub(crate) metadata: Value,
-    pub(crate) load: Load,
+    /// The parsed `spec.load`, or the entries of `spec.loads`.
+    pub(crate) loads: Vec<Load>,
+    /// The combinations of a load and a node startup time. There is at least one.
+    pub(crate) cases: Vec<Case>,
     /// Faults to inject, in chronological order. Each is paired with its time since the start of the run.
     pub(crate) faults: Vec<(Duration, Fault)>,
     pub(crate) arms: Vec<Arm>,
+    pub(crate) parameters: Parameters,
     /// Directory that contains the manifest. Relative paths in the manifest are resolved against it.
     pub(crate) directory: PathBuf,
 }
@@ -65,23 +72,37 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     let name = text_at("/metadata/name").to_owned();
     ensure!(!name.is_empty(), "metadata.name is missing");
     let mut spec = manifest["spec"].take();
+    case::reject_misplaced_lists(&spec)?;
     sweep::expand(&mut spec)?;
+    yaml::add_unit_to_zero_durations(&mut spec, yaml::schema());
     let mut spec: ChatExperimentSpec = deserialize_strict(spec, "spec.")?;
-    let notes = load::inline_file(&mut spec.load, directory)?;
-    let mut experiment = Experiment::from_spec(name, spec)?;
-    // Prefer the notes about the original load file to the notes about its inlined copy.
-    if !notes.is_empty() {
-        experiment.load.notes = notes;
+    case::validate(&spec)?;
+    let paths = case::load_paths(&spec);
+    let mut loads = Vec::new();
+    for (load_spec, path) in spec.load.iter_mut().chain(&mut spec.loads).zip(paths) {
+        let notes = load::inline_file(load_spec, &path, directory)?;
+        let mut load = Load::from_spec(load_spec, &path)?;
+        // Prefer the notes about the original load file to the notes about its inlined copy.
+        if !notes.is_empty() {
+            load.notes = notes;
+        }
+        loads.push(load);
     }
+    let experiment = Experiment::with_loads(name, spec, loads)?;
     Ok(Experiment { metadata: manifest["metadata"].take(), directory: directory.to_owned(), ..experiment })
 }
 
-fn parse_faults(spec: &ChatExperimentSpec, load_duration: Duration) -> Result<Vec<(Duration, Fault)>> {
+fn parse_faults(spec: &ChatExperimentSpec, cases: &[Case]) -> Result<Vec<(Duration, Fault)>> {
     let mut faults = Vec::new();
     for (index, fault) in spec.faults.iter().enumerate() {
         let path = format!("spec.faults[{index}]");
         let at = parse_duration(&fault.at.0, &format!("{path}.at"))?;
-        ensure!(at < load_duration, "{path}.at: the load has ended by then. Choose an earlier time");
+        if let Some(case) = cases.iter().find(|case| at >= case.load.curve.duration()) {
+            bail!(
+                "{path}.at: the load has ended by then{}. Choose an earlier time",
+                case::in_case(case.name())
+            );
+        }
         let parsed = match (fault.reconnect_percent, fault.kill_nodes, fault.restart_operator, fault.rollout)
         {
             (Some(percent @ 1..=100), None, false, false) => Fault::ReconnectPercent(percent),
@@ -101,13 +122,29 @@ fn parse_faults(spec: &ChatExperimentSpec, load_duration: Duration) -> Result<Ve
 
 impl Experiment {
     pub(crate) fn from_spec(name: String, spec: ChatExperimentSpec) -> Result<Self> {
+        case::validate(&spec)?;
+        let loads = spec.all_loads().zip(case::load_paths(&spec));
+        let loads = loads.map(|(load, path)| Load::from_spec(load, &path)).collect::<Result<_>>()?;
+        Self::with_loads(name, spec, loads)
+    }
+
+    /// Validates the fields of `spec` other than its loads, which `loads` has in parsed form.
+    fn with_loads(name: String, spec: ChatExperimentSpec, loads: Vec<Load>) -> Result<Self> {
         ensure!(!spec.arms.is_empty(), "spec.arms is empty: an experiment needs at least one arm");
         ensure!((1..=MAX_REPEATS).contains(&spec.repeats), "spec.repeats must be from 1 to {MAX_REPEATS}");
         if let Some(slo) = &spec.slo {
             let is_percent = slo.waiting_percent.is_none_or(|percent| (0.0..=100.0).contains(&percent));
             ensure!(is_percent, "spec.slo.waitingPercent must be from 0 to 100");
         }
-        let load = Load::from_spec(&spec.load)?;
+        ensure!(
+            spec.run_count() <= MAX_RUNS,
+            "spec: {} cases, {} arms and {} repeats make {} runs, and the limit is {MAX_RUNS}: use fewer of them",
+            spec.case_count(),
+            spec.arms.len(),
+            spec.repeats,
+            spec.run_count()
+        );
+        let cases = case::combine(&spec, &loads)?;
         let mut names = BTreeSet::new();
         if let Some(arm) = spec.arms.iter().find(|arm| !names.insert(&arm.name)) {
             bail!("spec.arms: two arms have the same name {:?}. Rename one of them", arm.name);
@@ -115,24 +152,55 @@ impl Experiment {
         let arm =
             |(at, arm)| Arm::from_spec(&spec, arm).with_context(|| format!("spec.arms[{at}] {:?}", arm.name));
         let arms = spec.arms.iter().enumerate().map(arm).collect::<Result<_>>()?;
-        let faults = parse_faults(&spec, load.curve.duration())?;
-        thresholds::validate(&spec, load.curve.duration())?;
-        Ok(Self { name, load, faults, arms, spec, metadata: Value::Null, directory: ".".into() })
+        if let Some(reference) = &spec.reference {
+            ensure!(
+                spec.arms.iter().any(|arm| sweep::refers_to(reference, &arm.name)),
+                "spec.reference: the experiment has no arm or sweep {reference:?}; its first arm is {:?}",
+                spec.arms[0].name
+            );
+        }
+        let faults = parse_faults(&spec, &cases)?;
+        cases.iter().try_for_each(|case| thresholds::validate(&spec, case))?;
+        let parameters = Parameters::from_spec(&spec);
+        Ok(Self {
+            name,
+            loads,
+            cases,
+            faults,
+            arms,
+            parameters,
+            spec,
+            metadata: Value::Null,
+            directory: ".".into(),
+        })
     }
 
-    pub(crate) fn run_count(&self) -> usize {
-        self.arms.len() * self.spec.repeats as usize
+    /// Returns the notes about how the loads were read. In a study, each note starts with the name of its load.
+    pub(crate) fn load_notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (load_spec, load) in self.spec.all_loads().zip(&self.loads) {
+            let prefix = load_spec.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+            notes.extend(load.notes.iter().map(|note| format!("{prefix}{note}")));
+        }
+        notes
     }
 
     /// Returns the distribution of chat node startup times from `spec.nodeStart`, or `None` if it is not set.
     ///
     /// Each arm (configuration under test) of the experiment can override this default.
     pub(crate) fn default_node_start_time(&self) -> Result<Option<StartTime>> {
-        self.spec.node_start.as_ref().map(arm::parse_start_time).transpose()
+        self.spec
+            .node_start
+            .as_ref()
+            .map(|node_start| arm::parse_start_time(node_start, "spec.nodeStart"))
+            .transpose()
     }
 
+    /// Replaces `spec.nodeStart` or `spec.nodeStarts` with one startup time.
     pub(crate) fn set_node_start(&mut self, node_start: NodeStartupTime) -> Result<()> {
         self.spec.node_start = Some(node_start);
+        self.spec.node_starts.clear();
+        self.cases = case::combine(&self.spec, &self.loads)?;
         if let Some(arm) = self.spec.arms.iter().find(|arm| arm.node_start.is_some()) {
             bail!(
                 "the arm {:?} sets its own nodeStart, which cannot be overridden: change it in the manifest",

@@ -37,6 +37,18 @@ pub(crate) fn sweep_name(arm: &str) -> Option<&str> {
     Some(arm.strip_suffix(')')?.rsplit_once(PARAMETERS_SEPARATOR)?.0)
 }
 
+/// Returns whether `name` is the name of the arm `arm`, or of the sweep that generated it.
+pub(crate) fn refers_to(name: &str, arm: &str) -> bool {
+    name == arm || sweep_name(arm) == Some(name)
+}
+
+/// Returns whether the parameter list in the name `arm` has the field at the dot-separated `path`.
+pub(super) fn lists_field(arm: &str, path: &str) -> bool {
+    let Some((_, list)) = arm.rsplit_once(PARAMETERS_SEPARATOR) else { return false };
+    let mut listed = list.split(", ").filter_map(|setting| Some(setting.split_once(' ')?.0));
+    listed.any(|suffix| path.strip_suffix(suffix).is_some_and(|parent| parent.ends_with('.')))
+}
+
 pub(super) fn expand(spec: &mut Value) -> Result<()> {
     // A missing or malformed `arms` field is reported during deserialization.
     let Some(arms) = spec.get_mut("arms").and_then(Value::as_array_mut) else { return Ok(()) };
@@ -53,7 +65,7 @@ pub(super) fn expand(spec: &mut Value) -> Result<()> {
 }
 
 fn arm_schema() -> Value {
-    let mut arm = yaml::schema()["properties"]["arms"]["items"].take();
+    let mut arm = yaml::schema()["properties"]["arms"]["items"].clone();
     arm["properties"]["name"] = Value::Null;
     arm["properties"]["policy"]["properties"]["parameters"] = json!({"additionalProperties": {}});
     arm

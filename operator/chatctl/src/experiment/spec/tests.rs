@@ -141,3 +141,27 @@ fn errors_locate_the_mistake_in_the_file() {
         assert!(error.contains(expected), "{to}: {error}");
     }
 }
+
+#[test]
+fn a_duration_of_zero_needs_no_unit() {
+    let arms = "[{name: a, hpa: {maxReplicas: 2, connectionsPerNode: 8, scaleDownStabilization: ZERO}}, \
+                {name: b, room: {autoscaling: {maxReplicas: 2, connectionsPerNode: 8, scaleUpAfter: ZERO}}}]";
+    let text = manifest(10, "{stages: [{duration: ZERO, target: 5}, {duration: 9s, target: 0}]}", arms);
+    let spec = |zero| parse(&text.replace("ZERO", zero)).unwrap().spec;
+    assert_eq!([spec("0"), spec("\"0\"")], [spec("0s"), spec("0s")]);
+}
+
+#[test]
+fn a_no_break_space_counts_as_a_space_except_within_a_value() {
+    let expected = parse(&valid_manifest()).unwrap().spec;
+    for (from, to) in [
+        ("load: ", "load:\u{a0}"),
+        ("start: ", "start:\u{202f}"),
+        ("  arms", "\u{a0} arms"),
+        ("10s,", "10s\u{a0},"),
+    ] {
+        assert_eq!(parse(&valid_manifest().replacen(from, to, 1)).unwrap().spec, expected, "{to}");
+    }
+    let named = parse(&valid_manifest().replace("name: one", "name: 1\u{a0}node")).unwrap();
+    assert_eq!(named.arms[0].name, "1\u{a0}node");
+}

@@ -35,7 +35,7 @@ fn threshold_warning(thresholds: &[Threshold]) -> Option<String> {
 /// Returns a warning if the load is sped up while an autoscaler still runs in real time.
 fn speed_warning(experiment: &Experiment) -> Option<String> {
     let has_autoscaler = |arm: &Arm| !matches!(arm.scaler, Scaler::Fixed | Scaler::Hindsight { .. });
-    let speed = experiment.spec.load.speed;
+    let speed = experiment.spec.all_loads().map(|load| load.speed).max()?;
     (speed > 1 && experiment.arms.iter().any(has_autoscaler)).then(|| {
         format!(
             "Warning: speed {speed} speeds up the load, but not autoscalers or node startup. An HPA's 15 s sync period \

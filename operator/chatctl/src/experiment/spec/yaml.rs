@@ -1,12 +1,57 @@
 //! Parses experiment YAML, with error messages that point to the offending field.
 
+use std::sync::LazyLock;
+
 use anyhow::{Result, anyhow, bail};
 use api::{chat_experiment_crd, chat_room_crd};
 use contract::yaml::{self, YamlError};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+/// Parses YAML. No-break and typographic spaces count as ordinary spaces, unless all of them are inside values.
 pub(super) fn parse(text: &str) -> Result<Value> {
+    let as_written = parse_verbatim(text);
+    if !text.contains(yaml::is_unusual_space) {
+        return as_written;
+    }
+    let with_ordinary_spaces = |text: &str| text.replace(yaml::is_unusual_space, " ");
+    let repaired = parse_verbatim(&with_ordinary_spaces(text));
+    match (as_written, repaired) {
+        (Ok(as_written), Ok(repaired)) => {
+            let (written_json, repaired_json) = (as_written.to_string(), repaired.to_string());
+            let has_same_structure = with_ordinary_spaces(&written_json) == repaired_json;
+            Ok(if has_same_structure { as_written } else { repaired })
+        }
+        (Ok(as_written), Err(_)) => Ok(as_written),
+        (Err(_), repaired) => repaired,
+    }
+}
+
+/// Replaces each duration that is written as `0` or `"0"` with `0s`, which a cluster also accepts.
+pub(super) fn add_unit_to_zero_durations(value: &mut Value, schema: &Value) {
+    match value {
+        Value::Object(fields) => {
+            for (key, field) in fields {
+                add_unit_to_zero_durations(field, &schema["properties"][key]);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                add_unit_to_zero_durations(item, &schema["items"]);
+            }
+        }
+        _ if (*value == 0 || *value == "0") && is_duration(schema) => *value = json!("0s"),
+        _ => {}
+    }
+}
+
+/// Returns whether `schema` is the schema of a duration.
+pub(super) fn is_duration(schema: &Value) -> bool {
+    let mut rules = schema["x-kubernetes-validations"].as_array().into_iter().flatten();
+    rules.any(|rule| rule["rule"].as_str().is_some_and(|rule| rule.contains(contract::duration::PATTERN)))
+}
+
+fn parse_verbatim(text: &str) -> Result<Value> {
     serde_yaml::from_str(text).map_err(|error| {
         let YamlError { key, reason, line } = yaml::explain_error(text, "", &error);
         anyhow!("{}{key} {reason}", line.map(|line| format!("line {line}: ")).unwrap_or_default())
@@ -33,14 +78,19 @@ pub(super) fn deserialize_strict<T: DeserializeOwned>(value: Value, path_prefix:
     }
 }
 
-/// Returns the OpenAPI schema of the ChatExperiment spec, in which `arms[].room` has the schema of the
+/// Returns the OpenAPI schema of the ChatExperiment spec, in which `room` and `arms[].room` have the schema of the
 /// ChatRoom spec.
-pub(super) fn schema() -> Value {
-    let spec =
-        |crd| json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
-    let mut schema = spec(chat_experiment_crd());
-    schema["properties"]["arms"]["items"]["properties"]["room"] = spec(chat_room_crd());
-    schema
+pub(super) fn schema() -> &'static Value {
+    static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
+        let spec =
+            |crd| json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
+        let room = spec(chat_room_crd());
+        let mut schema = spec(chat_experiment_crd());
+        schema["properties"]["room"] = room.clone();
+        schema["properties"]["arms"]["items"]["properties"]["room"] = room;
+        schema
+    });
+    &SCHEMA
 }
 
 /// Builds the error message for an unknown field, including a list of the valid fields.
@@ -54,7 +104,7 @@ fn unknown_field_message(path: &str) -> String {
         let is_item = schema["type"] == "array";
         parent = schema;
         schema = match key {
-            "spec" if display_path.is_empty() => &all,
+            "spec" if display_path.is_empty() => all,
             _ if is_item => &schema["items"],
             _ => &schema["properties"][key],
         };
@@ -74,6 +124,9 @@ fn example_at(path: &str) -> &'static str {
             "; use a number of connections, such as 800 for 80% of `maxConnections: 1000`"
         }
         Some("nodeStart") => "; for example {median: 90s}",
+        Some(field) if field.starts_with("nodeStarts") => {
+            "; for example nodeStarts: [{median: 15s}, {median: 90s}]"
+        }
         Some("visits") => "; for example {stay: 20m}",
         Some("objective") => "; for example {waitingPercent: 0.1}",
         _ => "",
@@ -82,8 +135,18 @@ fn example_at(path: &str) -> &'static str {
 
 /// Describes the string format that the field at `path` expects, for use in error messages.
 fn expected_string_at(path: &str) -> &'static str {
-    let suffixes =
-        [".duration", ".at", ".stay", ".median", ".p95", ".lead", "After", "Ahead", "Stabilization"];
+    let suffixes = [
+        ".duration",
+        ".at",
+        ".stay",
+        ".median",
+        ".p95",
+        ".lead",
+        ".warmUp",
+        "After",
+        "Ahead",
+        "Stabilization",
+    ];
     let is_duration = suffixes.iter().any(|suffix| path.ends_with(suffix));
     if is_duration { "a duration with its unit, such as 90s" } else { "a string: write it in quotes" }
 }

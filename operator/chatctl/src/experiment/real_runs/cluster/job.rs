@@ -33,7 +33,7 @@ use super::room::{self, ClusterRoom, simplify_kube_error};
 use crate::experiment::{
     real_runs::{environment::Environment, run_all},
     report::{decisions, files, terminal},
-    results::{Results, downsampling, thresholds},
+    results::{Results, thresholds},
     scaling::Trial,
     spec::{Experiment, limits},
 };
@@ -68,7 +68,7 @@ struct InCluster {
     job_owner_ref: OwnerReference,
     /// Owner reference to the ChatExperiment. It is set on the ConfigMap that stores the results.
     experiment_owner_ref: OwnerReference,
-    /// Total number of runs in the experiment: the number of arms times the number of repeats.
+    /// Total number of runs in the experiment: one for each load, arm and repeat.
     total_runs: usize,
     state: Mutex<Progress>,
 }
@@ -106,7 +106,7 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
         generation: *generation,
         job_owner_ref: job.owner_ref(&()).context("the Job has no uid")?,
         experiment_owner_ref: resource.owner_ref(&()).context("the ChatExperiment has no uid")?,
-        total_runs: resource.spec.arms.len() * resource.spec.repeats as usize,
+        total_runs: resource.spec.run_count(),
         state: Mutex::default(),
     };
     let outcome = in_cluster.run(resource).await;
@@ -127,8 +127,7 @@ impl InCluster {
     async fn run(&self, resource: ChatExperiment) -> Result<String> {
         let experiment = Experiment::from_spec(self.experiment.clone(), resource.spec)?;
         limits::ensure_fits_cluster(&experiment)?;
-        let mut results =
-            Results::new(&experiment, downsampling::sampling_intervals(&experiment, experiment.run_count()));
+        let mut results = Results::new(&experiment, self.total_runs);
         let interrupted = run_all(&experiment, self, &mut results).await;
         let report_location =
             format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
@@ -235,7 +234,10 @@ fn build_results_config_map(
     let mut files = compressed_files(&results)?;
     while files.values().map(|file| file.0.len() * 4 / 3).sum::<usize>() > max_bytes {
         let was_downsampled = results.downsample();
-        ensure!(was_downsampled, "the results are too large for a ConfigMap: use fewer arms or repeats");
+        ensure!(
+            was_downsampled,
+            "the results are too large for a ConfigMap: use fewer loads, arms or repeats"
+        );
         files = compressed_files(&results)?;
     }
     results.notes.extend(decisions::incomplete_csv_warning(&results));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anstream::{eprintln, println};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tokio::time::sleep;
 
@@ -68,17 +68,30 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
             .with_context(|| format!("--arm: the experiment has no arm {name:?}"))?,
     };
     limits::ensure_runs_on(env::consts::OS, arm)?;
+    let case = &experiment.cases[0];
+    let traffic = |load: &Load| (load.channel_size, load.messages_per_second);
+    ensure!(
+        experiment.loads.iter().all(|load| traffic(load) == traffic(&case.load)),
+        "spec.loads: the loads differ in channelSize or messagesPerSecond, so a node has no single capacity: calibrate \
+         a copy of the experiment that has only one of the loads"
+    );
     let node_binary = find_chat_node(options.chat_node.as_deref())?;
     let max_nodes = api::scaling::required_nodes(&arm.room);
     let smallest =
         Arm { scaler: Scaler::Fixed, min_nodes: max_nodes, max_nodes, capacity: MAX_CLIENTS, ..arm.clone() };
-    let demand = &experiment.load.demand(experiment.seed(1));
-    let trial =
-        Trial { experiment: &experiment, arm: &smallest, repeat: 1, demand, start_time: DEFAULT_START_TIME };
+    let demand = &case.load.demand(experiment.seed(1));
+    let trial = Trial {
+        experiment: &experiment,
+        case,
+        arm: &smallest,
+        repeat: 1,
+        demand,
+        start_time: DEFAULT_START_TIME,
+    };
     let room = LocalRoom::start(&node_binary, &trial).await?;
-    let population = Population::new(room.endpoints(), &experiment.load, trial.seed());
+    let population = Population::new(room.endpoints(), &case.load, trial.seed());
     let mut search = CapacitySearch { room, population, max_latency_ms };
-    let mut calibration = search.find_capacity(experiment.load.channel_size).await?;
+    let mut calibration = search.find_capacity(case.load.channel_size).await?;
     calibration.clients /= max_nodes;
     let violations = search.population.check().await?.violations;
     if !violations.is_empty() {
@@ -88,7 +101,7 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
             violations[0]
         );
     }
-    println!("{}", calibration.describe(arm, &experiment.load, max_latency_ms));
+    println!("{}", calibration.describe(arm, &case.load, max_latency_ms));
     Ok(())
 }
 

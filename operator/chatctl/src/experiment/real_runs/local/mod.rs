@@ -10,7 +10,6 @@ mod room;
 use std::{
     env,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use anstream::eprintln;
@@ -22,9 +21,9 @@ use self::room::LocalRoom;
 use super::{environment::Environment, run_all};
 use crate::experiment::{
     report::{files, report_outcome},
-    results::{Results, downsampling},
+    results::Results,
     scaling::Trial,
-    spec::{self, limits, warnings::settings_warnings},
+    spec::{self, Experiment, limits, warnings::settings_warnings},
 };
 
 #[derive(Args)]
@@ -47,21 +46,27 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
         .context("the experiment is too large to run on this host; use `chatctl experiment simulate`")?;
     experiment.arms.iter().try_for_each(|arm| limits::ensure_runs_on(env::consts::OS, arm))?;
     let host = Host::new(options.chat_node.as_deref(), &options.out)?;
-    let (runs, duration) = (experiment.run_count(), experiment.load.curve.duration());
-    // Allow 10 s per run for starting the room and checking its messages.
-    let minutes = ((duration + Duration::from_secs(10)).as_secs() * runs as u64).div_ceil(60);
-    eprintln!(
-        "{}: {runs} run(s) of {} s each, about {minutes} min in total",
-        experiment.name,
-        duration.as_secs()
-    );
+    eprintln!("{}: {}", experiment.name, describe_duration(&experiment));
     for warning in settings_warnings(&experiment) {
         eprintln!("{warning}");
     }
 
-    let mut results = Results::new(&experiment, downsampling::sampling_intervals(&experiment, runs));
+    let mut results = Results::new(&experiment, experiment.spec.run_count());
     let is_interrupted = run_all(&experiment, &host, &mut results).await?;
     report_outcome(&results, &options.out, is_interrupted)
+}
+
+/// Describes the number of runs and how long they take.
+fn describe_duration(experiment: &Experiment) -> String {
+    /// Estimated time for starting a room and checking its messages.
+    const OVERHEAD_SECONDS: u64 = 10;
+    let runs = experiment.spec.run_count();
+    let lengths = || experiment.cases.iter().map(|case| case.load.seconds());
+    let runs_per_case = (runs / experiment.cases.len()) as u64;
+    let seconds: u64 = lengths().map(|length| (length + OVERHEAD_SECONDS) * runs_per_case).sum();
+    let (shortest, longest) = (lengths().min().unwrap_or_default(), lengths().max().unwrap_or_default());
+    let length = if shortest == longest { longest.to_string() } else { format!("{shortest} to {longest}") };
+    format!("{runs} run(s) of {length} s each, about {} min in total", seconds.div_ceil(60))
 }
 
 struct Host {

@@ -96,7 +96,7 @@ impl LocalRoom {
             config,
             scaling,
             replicas,
-            startup_times: match arm.start_time {
+            startup_times: match trial.case.start_time_of(arm) {
                 Some(start_time) => Box::new(start_time.samples(trial.seed())),
                 None => Box::new(iter::empty()),
             },

@@ -17,7 +17,7 @@ use super::{
     SVG_PREFIX,
     axis::Axis,
     legend::{LABEL_OFFSET, LINE_HEIGHT, LegendLayout, SYMBOL_WIDTH},
-    style::{BLACK, FONT_SIZE, LIGHT_GREY, Marker, Stroke, WIDTH, text_style, text_width, units},
+    style::{BLACK, FONT_SIZE, GREY, LIGHT_GREY, Marker, Stroke, WIDTH, text_style, text_width, units},
 };
 use crate::experiment::report::escape::printable;
 
@@ -29,6 +29,8 @@ const X_LABEL_AREA_HEIGHT: f64 = 48.0;
 const TICK_LENGTH: f64 = 4.0;
 /// Minimum width reserved for the labels of the y axis, so that the plot areas of most charts line up.
 const MIN_Y_LABEL_WIDTH: f64 = 50.0;
+/// Length of the line at each end of an error bar.
+const ERROR_BAR_CAP_LENGTH: f64 = 6.0;
 const TOOLTIP_RADIUS: f64 = 6.0;
 /// Maximum length of a dashed line. Each dash is an SVG element, so a longer line would make the chart very
 /// large. Such a line oscillates too densely for its dashes to be visible.
@@ -72,6 +74,11 @@ pub(super) enum Mark {
     Markers {
         points: Vec<Point>,
         marker: Marker,
+    },
+    /// Horizontal or vertical error bars. Each consecutive pair of points is the two ends of one bar.
+    ErrorBars {
+        ends: Vec<Point>,
+        stroke: Stroke,
     },
     /// A line with markers at the points in `marked`.
     MarkedLine {
@@ -123,6 +130,9 @@ impl Mark {
             Self::Markers { points, marker } => {
                 points.iter().try_for_each(|point| draw_marker(canvas, locate(point), marker))
             }
+            Self::ErrorBars { ends, stroke } => ends
+                .chunks_exact(2)
+                .try_for_each(|bar| draw_error_bar(canvas, locate(&bar[0]), locate(&bar[1]), stroke)),
             Self::MarkedLine { points, stroke, marked, marker } => {
                 draw_line(canvas, path(points), stroke)?;
                 marked.iter().try_for_each(|point| draw_marker(canvas, locate(point), marker))
@@ -140,6 +150,9 @@ impl Mark {
                 Self::Area { outline, colour }
             }
             Self::Line { stroke, .. } => Self::Line { points: line, stroke },
+            Self::ErrorBars { stroke, .. } => {
+                Self::ErrorBars { ends: line, stroke: Stroke { colour: GREY, ..stroke } }
+            }
             Self::Markers { marker, .. } => Self::Markers { points: centre, marker },
             Self::MarkedLine { stroke, marker, .. } => {
                 Self::MarkedLine { points: line, stroke, marked: centre, marker }
@@ -239,6 +252,20 @@ fn draw_line(canvas: &Canvas<'_>, path: Vec<Position>, stroke: &Stroke) -> Resul
         Some(dash) => {
             canvas.draw(&DashedPathElement::new(path, units(dash.length), units(dash.gap), style))?;
         }
+    }
+    Ok(())
+}
+
+/// Draws a line with a cap at each end. A bar that is shorter than a cap would only blur its marker, and is omitted.
+fn draw_error_bar(canvas: &Canvas<'_>, from: Position, to: Position, stroke: &Stroke) -> Result<()> {
+    let cap_length = units(ERROR_BAR_CAP_LENGTH);
+    if (to.0 - from.0).abs().max((to.1 - from.1).abs()) < cap_length {
+        return Ok(());
+    }
+    let (right, down) = if from.0 == to.0 { (cap_length / 2, 0) } else { (0, cap_length / 2) };
+    draw_line(canvas, vec![from, to], stroke)?;
+    for (x, y) in [from, to] {
+        draw_line(canvas, vec![(x - right, y - down), (x + right, y + down)], stroke)?;
     }
     Ok(())
 }

@@ -5,8 +5,11 @@
 //! greyscale.
 
 mod axis;
+mod cases;
 mod figure;
+mod fitted_axis;
 mod legend;
+mod palette;
 mod style;
 #[cfg(test)]
 mod tests;
@@ -16,22 +19,25 @@ mod trade_off;
 
 use anyhow::Result;
 
-use self::{figure::Figure, time_series::Scale};
-use crate::experiment::results::{Results, Run, pareto::ParetoFront};
+use self::{figure::Figure, palette::Palette, time_series::Scale};
+use crate::experiment::results::{
+    Results, Run,
+    comparison::Comparison,
+    pareto::{MAX_HIGHLIGHTED_ARMS, MAX_OVERLAID_ARMS, ParetoFront},
+};
 
 /// Opening text of every generated SVG file. It is used to recognize and delete outdated chart files.
 pub(crate) const SVG_PREFIX: &str = "<svg class=\"chatctl\" xmlns=\"http://www.w3.org/2000/svg\"";
-/// Maximum number of arms in a chart that overlays arms. More lines cannot be told apart.
-const MAX_OVERLAID_ARMS: usize = 5;
-/// Maximum length of an arm's name in the name of a chart file.
+/// Maximum length of the name of an arm or a case in the name of a chart file.
 const MAX_FILE_NAME_CHARS: usize = 80;
 
+#[derive(Clone)]
 pub(crate) struct Chart {
     pub(crate) file: String,
     pub(crate) svg: String,
 }
 
-/// All charts of an experiment. Time series show the first run of an arm.
+/// All charts of an experiment, or of one case of a study. Time series show the first run of an arm.
 pub(crate) struct Charts<'a> {
     /// Waiting against cost. `None` if the experiment has only one arm.
     pub(crate) pareto: Option<Chart>,
@@ -53,29 +59,62 @@ impl Chart {
     }
 }
 
+/// Renders the charts that compare the best arms of a study in all of its cases.
+pub(crate) fn render_overview(comparison: &Comparison<'_>) -> Result<Vec<Chart>> {
+    let figures =
+        [("cases-cost", cases::cost_ratios(comparison)), ("cases-waiting", cases::waiting(comparison))];
+    figures.into_iter().filter_map(|(name, figure)| Some(Chart::render(name, &figure?))).collect()
+}
+
 impl<'a> Charts<'a> {
     pub(crate) fn render(results: &Results, front: &ParetoFront<'a>) -> Result<Self> {
-        let displayed: Vec<&Run> = front.points_to_display().iter().map(|point| point.runs.all[0]).collect();
-        // An arm's index in this list determines its colour and marker in all charts.
+        Self::render_with_prefix(results, front, "", MAX_HIGHLIGHTED_ARMS)
+    }
+
+    /// Renders the charts of a study's case. `number` is the position of the case, starting at 1.
+    pub(crate) fn render_case(
+        results: &Results,
+        front: &ParetoFront<'a>,
+        number: usize,
+        name: &str,
+    ) -> Result<Self> {
+        let prefix = format!("case-{number:02}-{}-", file_name_part(name));
+        Self::render_with_prefix(results, front, &prefix, MAX_OVERLAID_ARMS)
+    }
+
+    /// Renders charts whose file names start with `prefix`. Up to `max_arms` arms get their own charts.
+    fn render_with_prefix(
+        results: &Results,
+        front: &ParetoFront<'a>,
+        prefix: &str,
+        max_arms: usize,
+    ) -> Result<Self> {
+        let render = |name: &str, figure: Figure| Chart::render(&format!("{prefix}{name}"), &figure);
+        let displayed: Vec<&Run> =
+            front.best_points(max_arms).iter().map(|point| point.runs.all[0]).collect();
+        // An arm's index in this list determines its marker in all charts.
         let overlaid_points = front.best_points(MAX_OVERLAID_ARMS);
         let overlaid: Vec<&Run> = overlaid_points.iter().map(|point| point.runs.all[0]).collect();
         let scale = Scale::for_runs(results, &displayed);
         let mut charts =
             Self { pareto: None, overlays: Vec::new(), overlaid_arm_count: overlaid.len(), arms: Vec::new() };
         if front.points.len() > 1 {
-            charts.pareto = Some(Chart::render("front", &trade_off::figure(front, &overlaid_points))?);
+            let mut palette = Palette::new(front.groups().len());
+            let markers: Vec<_> =
+                overlaid_points.iter().map(|point| palette.next_marker(point.group)).collect();
+            charts.pareto = Some(render("front", trade_off::figure(results, front, &overlaid_points))?);
             charts
                 .overlays
-                .push(Chart::render("arms-nodes", &time_series::nodes_overlay(&overlaid, &scale))?);
+                .push(render("arms-nodes", time_series::nodes_overlay(&overlaid, &markers, &scale))?);
             // Summing the worst seconds of older results would overstate the waiting.
             if results.has_interval_stats() {
-                let figure = time_series::waiting_overlay(&overlaid, &scale);
-                charts.overlays.push(Chart::render("arms-waiting", &figure)?);
+                let figure = time_series::waiting_overlay(&overlaid, &markers, &scale);
+                charts.overlays.push(render("arms-waiting", figure)?);
             }
         }
         for (number, run) in (1..).zip(displayed) {
-            let prefix = format!("{number:02}-{}", file_name_part(&run.arm));
-            let render = |kind: &str, figure| Chart::render(&format!("{prefix}-{kind}"), &figure);
+            let arm = format!("{number:02}-{}", file_name_part(&run.arm));
+            let render = |kind: &str, figure| render(&format!("{arm}-{kind}"), figure);
             let mut run_charts = vec![
                 render("nodes", time_series::nodes(run, &scale))?,
                 render("clients", time_series::clients(run, &scale))?,
@@ -93,8 +132,8 @@ impl<'a> Charts<'a> {
     }
 }
 
-fn file_name_part(arm: &str) -> String {
-    let words = arm.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+fn file_name_part(text: &str) -> String {
+    let words = text.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut name = words.collect::<Vec<_>>().join("-");
     name.truncate(MAX_FILE_NAME_CHARS);
     name

@@ -26,8 +26,11 @@ const GREEN: RGBColor = RGBColor(0x11, 0x77, 0x33);
 const ORANGE: RGBColor = RGBColor(0xdd, 0x99, 0x22);
 const PURPLE: RGBColor = RGBColor(0xaa, 0x44, 0x99);
 const TEAL: RGBColor = RGBColor(0x00, 0x99, 0x88);
+const CYAN: RGBColor = RGBColor(0x33, 0xbb, 0xee);
+const OLIVE: RGBColor = RGBColor(0x99, 0x99, 0x33);
+const WINE: RGBColor = RGBColor(0x66, 0x11, 0x33);
 
-const SERIES_COLOURS: [RGBColor; 6] = [BLUE, RED, GREEN, ORANGE, PURPLE, TEAL];
+pub(super) const SERIES_COLOURS: [RGBColor; 9] = [BLUE, RED, GREEN, ORANGE, PURPLE, TEAL, CYAN, OLIVE, WINE];
 const SERIES_SHAPES: [Shape; 6] =
     [Shape::Circle, Shape::Square, Shape::Triangle, Shape::Diamond, Shape::InvertedTriangle, Shape::Star];
 const SERIES_DASHES: [Option<Dash>; 5] = [
@@ -72,9 +75,9 @@ impl Stroke {
     }
 
     /// Returns the line style of the series with the given index.
-    pub(super) fn for_series(index: usize) -> Self {
+    pub(super) fn for_series(index: usize, colour: RGBColor) -> Self {
         let dash = SERIES_DASHES[index % SERIES_DASHES.len()];
-        Self { colour: SERIES_COLOURS[index % SERIES_COLOURS.len()], width: 1.5, dash }
+        Self { colour, width: 1.5, dash }
     }
 }
 
@@ -99,11 +102,11 @@ pub(super) struct Marker {
 
 impl Marker {
     /// Returns the marker of the series with the given index. Filled and hollow markers alternate.
-    pub(super) fn for_series(index: usize) -> Self {
+    pub(super) fn for_series(index: usize, colour: RGBColor) -> Self {
         let round = index / SERIES_SHAPES.len();
         Self {
             shape: SERIES_SHAPES[index % SERIES_SHAPES.len()],
-            colour: SERIES_COLOURS[index % SERIES_COLOURS.len()],
+            colour,
             radius: 4.5,
             is_filled: (index + round).is_multiple_of(2),
         }

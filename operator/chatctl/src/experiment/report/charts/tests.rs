@@ -25,6 +25,7 @@ fn points<'a>(figure: &'a Figure, label: &str) -> &'a [Point] {
     match &layer.mark {
         Mark::Area { outline: points, .. }
         | Mark::Line { points, .. }
+        | Mark::ErrorBars { ends: points, .. }
         | Mark::Markers { points, .. }
         | Mark::MarkedLine { points, .. } => points,
     }
@@ -41,7 +42,7 @@ fn a_peak_between_stored_samples_is_drawn() {
     let scale = Scale::for_runs(&results, &runs);
     for (figure, label) in [
         (time_series::nodes(runs[0], &scale), "serving (min. to max.)"),
-        (time_series::nodes_overlay(&runs, &scale), "ideal"),
+        (time_series::nodes_overlay(&runs, &[style::Marker::for_series(0, style::BLUE)], &scale), "ideal"),
     ] {
         assert_eq!(points(&figure, label).iter().map(|point| point.1).fold(0.0, f64::max), 143.0, "{label}");
         assert!(figure.y_axis.range.contains(&143.0), "{label}");
@@ -55,7 +56,8 @@ fn cumulative_waiting_is_exact_after_downsampling() {
         results.downsample();
     }
     let runs = [&results.runs[0]];
-    let figure = time_series::waiting_overlay(&runs, &Scale::for_runs(&results, &runs));
+    let markers = [style::Marker::for_series(0, style::BLUE)];
+    let figure = time_series::waiting_overlay(&runs, &markers, &Scale::for_runs(&results, &runs));
     let (_, client_minutes) = points(&figure, "a").last().unwrap();
     assert!(
         (client_minutes - 50.0).abs() < 1e-9,
@@ -99,7 +101,7 @@ fn the_points_of_the_pareto_chart_span_its_area() {
         for (run, waiting) in results.runs.iter_mut().zip(waiting) {
             run.summary.waiting_percent = waiting;
         }
-        let figure = trade_off::figure(&ParetoFront::from_results(&results), &[]);
+        let figure = trade_off::figure(&results, &ParetoFront::from_results(&results), &[]);
         let assert_spanned = |axis: &Axis, coordinate: fn(&Point) -> f64| {
             let mut fractions: Vec<f64> =
                 figure.tooltips.iter().map(|(point, _)| axis.fraction(coordinate(point))).collect();
@@ -119,14 +121,15 @@ fn identical_arms_can_be_charted() {
         "[{name: a, room: {replicas: 9}}, {name: b, room: {replicas: 9}}]",
         &["slo: {waitingPercent: 0}"],
     );
-    let Figure { x_axis, y_axis, .. } = trade_off::figure(&ParetoFront::from_results(&results), &[]);
+    let Figure { x_axis, y_axis, .. } =
+        trade_off::figure(&results, &ParetoFront::from_results(&results), &[]);
     assert!((0.0..1.0).contains(&x_axis.fraction(9.0)) && (0.0..1.0).contains(&y_axis.fraction(0.0)));
 }
 
 #[test]
 fn markers_differ_without_colour() {
     let looks: Vec<_> = (0..style::DISTINCT_MARKER_COUNT)
-        .map(style::Marker::for_series)
+        .map(|index| style::Marker::for_series(index, style::BLUE))
         .map(|marker| (marker.shape, marker.is_filled))
         .collect();
     assert!(looks.iter().enumerate().all(|(index, look)| !looks[..index].contains(look)), "{looks:?}");
@@ -188,5 +191,50 @@ fn each_kind_of_fault_has_one_legend_entry() {
     let svg = svg_of(&results(STEP, "[{name: a, room: {replicas: 4}}]", &[faults]), "01-a-nodes.svg");
     for label in ["nodes killed", "rollout", "operator restart", "clients disconnected"] {
         assert_eq!(svg.matches(&format!(">\n{label}\n</text>")).count(), 1, "{label}");
+    }
+}
+
+#[test]
+fn the_pareto_chart_shows_the_spread_of_the_repeats() {
+    let load = STEP.replace("]}", "], visits: {stay: 1m}}");
+    for (repeats, label) in [(3, "range of the repeats"), (6, "95% confidence interval of the median")] {
+        let results =
+            results(&load, "[{name: a, room: {replicas: [2, 3]}}]", &[&format!("repeats: {repeats}")]);
+        let figure = trade_off::figure(&results, &ParetoFront::from_results(&results), &[]);
+        let waiting = results.runs.iter().step_by(2).map(|run| run.summary.waiting_percent);
+        let expected = fitted_axis::bounds(waiting);
+        let [.., (_, lower), (_, upper)] = *points(&figure, label) else { panic!("there are no bars") };
+        assert!(lower < upper && (lower..upper) == expected, "{lower}..{upper} is not {expected:?}");
+        assert!(figure.y_axis.range.contains(&upper));
+    }
+}
+
+#[test]
+fn the_colour_of_an_arm_shows_its_group() {
+    for group_count in [3, 9, 14] {
+        let arms: Vec<_> = (0..group_count)
+            .map(|group| format!("{{name: g{group}, room: {{replicas: [3, 4, 5]}}}}"))
+            .collect();
+        let results = results(STEP, &format!("[{}]", arms.join(", ")), &[]);
+        let front = ParetoFront::from_results(&results);
+        let figure = trade_off::figure(&results, &front, &front.best_points(MAX_OVERLAID_ARMS));
+        let entries = figure.layers.iter().filter_map(|layer| match (&layer.mark, layer.label.as_deref()?) {
+            (Mark::Markers { marker, .. }, label) if label.starts_with('g') => {
+                Some((label.split(' ').next()?, *marker))
+            }
+            _ => None,
+        });
+        let entries: Vec<_> = entries.collect();
+        assert!(entries.len() > group_count);
+        for (group, marker) in &entries {
+            for (other_group, other) in &entries {
+                let has_same_colour = marker.colour == other.colour;
+                let is_distinct = !has_same_colour || (group_count > 9 && marker.shape != other.shape);
+                assert!(
+                    if group == other_group { has_same_colour } else { is_distinct },
+                    "{group}, {other_group}"
+                );
+            }
+        }
     }
 }

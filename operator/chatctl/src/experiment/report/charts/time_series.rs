@@ -31,7 +31,7 @@ const MARKERS_PER_LINE: usize = 8;
 const MAIN_LINE: Stroke = Stroke::solid(BLUE, 1.5);
 const DEMAND_LINE: Stroke = Stroke::dashed(BLACK, 1.0, Dash::MEDIUM);
 const SECONDARY_LINE: Stroke = Stroke::dashed(RED, 1.25, Dash::DOTTED);
-const FAULT_LINE: Stroke = Stroke::dashed(GREY, 1.5, Dash::SPARSE);
+const EVENT_LINE: Stroke = Stroke::dashed(GREY, 1.5, Dash::SPARSE);
 
 /// Axis ranges and annotations that the time-series charts of an experiment share, so that the charts can be
 /// compared.
@@ -42,20 +42,24 @@ pub(super) struct Scale {
     max_latency_ms: f64,
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
-    faults: Vec<FaultLine>,
+    events: Vec<EventLine>,
 }
 
-/// The vertical line that shows an injected fault.
-struct FaultLine {
+/// The vertical line that shows an injected fault or the end of the warm-up.
+struct EventLine {
     seconds: f64,
-    /// Legend text for this kind of fault.
+    /// Legend text for this kind of event.
     label: &'static str,
     /// Shape of the marker at the top of the line.
     shape: Shape,
 }
 
-impl FaultLine {
-    fn new(fault: &Fault) -> Option<Self> {
+impl EventLine {
+    fn end_of_warm_up(seconds: u64) -> Self {
+        Self { seconds: seconds as f64, label: "end of warm-up", shape: Shape::Star }
+    }
+
+    fn for_fault(fault: &Fault) -> Option<Self> {
         let (label, shape) = match fault {
             Fault { kill_nodes: Some(_), .. } => ("nodes killed", Shape::InvertedTriangle),
             Fault { restart_operator: true, .. } => ("operator restart", Shape::Square),
@@ -76,6 +80,7 @@ impl Scale {
             runs.iter().flat_map(|run| &run.samples).map(|sample| sample.nodes.values().sum::<u32>());
         let slo = results.experiment.slo.as_ref();
         let slo_ms = slo.and_then(|slo| slo.acknowledged_within_milliseconds).map(f64::from);
+        let faults = results.experiment.faults.iter().filter_map(EventLine::for_fault);
         Self {
             time: time_axis(max_of(&|_, stats| stats.to_seconds), results.calendar),
             max_nodes: max_of(&|series, stats| {
@@ -84,22 +89,27 @@ impl Scale {
             max_clients: node_totals.map(f64::from).fold(max_of(&|_, stats| stats.clients.max), f64::max),
             max_latency_ms: max_of(&|_, stats| stats.p99_ms.max).max(slo_ms.unwrap_or_default()),
             slo_ms,
-            faults: results.experiment.faults.iter().filter_map(FaultLine::new).collect(),
+            events: results
+                .warm_up_seconds
+                .map(EventLine::end_of_warm_up)
+                .into_iter()
+                .chain(faults)
+                .collect(),
         }
     }
 
-    /// Completes a chart with the time axis and a vertical line for each fault.
+    /// Completes a chart with the time axis and a vertical line for each event.
     fn figure(&self, description: String, y_axis: Axis, mut layers: Vec<Layer>) -> Figure {
-        for (index, &FaultLine { seconds, label, shape }) in self.faults.iter().enumerate() {
+        for (index, &EventLine { seconds, label, shape }) in self.events.iter().enumerate() {
             let top = (seconds, y_axis.range.end);
             let marker = Marker { shape, colour: GREY, radius: 4.5, is_filled: true };
             let line = Mark::MarkedLine {
                 points: vec![(seconds, 0.0), top],
-                stroke: FAULT_LINE,
+                stroke: EVENT_LINE,
                 marked: vec![top],
                 marker,
             };
-            let is_in_legend = self.faults[..index].iter().any(|earlier| earlier.label == label);
+            let is_in_legend = self.events[..index].iter().any(|earlier| earlier.label == label);
             layers.push(if is_in_legend { line.unlabelled() } else { line.labelled(label) });
         }
         Figure {
@@ -270,8 +280,9 @@ pub(super) fn latency(run: &Run, scale: &Scale) -> Figure {
     series.figure(scale, format!("Acknowledgement latency of {}", run.arm), y_axis, layers)
 }
 
-/// Returns the chart of the running nodes of several arms. `runs` must not be empty.
-pub(super) fn nodes_overlay(runs: &[&Run], scale: &Scale) -> Figure {
+/// Returns the chart of the running nodes of several arms. `runs` must not be empty, and `markers` has the
+/// marker of each run.
+pub(super) fn nodes_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) -> Figure {
     let first = Series::of(runs[0]);
     let needed = |stats: &IntervalStats| first.needed_nodes(stats);
     let mut layers = Vec::new();
@@ -284,7 +295,7 @@ pub(super) fn nodes_overlay(runs: &[&Run], scale: &Scale) -> Figure {
     for (index, run) in runs.iter().enumerate() {
         let points = Series::of(run).steps(|stats| stats.max_running.into());
         max_nodes = points.iter().map(|(_, nodes)| *nodes).fold(max_nodes, f64::max);
-        layers.push(arm_line(points, index, runs.len()).labelled(&run.arm));
+        layers.push(arm_line(points, index, markers).labelled(&run.arm));
     }
     let y_axis = Axis::from_zero(&first.max_label("Running nodes"), max_nodes);
     let figure = first.figure(scale, "Running nodes of the arms".to_owned(), y_axis, layers);
@@ -294,7 +305,7 @@ pub(super) fn nodes_overlay(runs: &[&Run], scale: &Scale) -> Figure {
 /// Returns the chart of the time that clients have waited so far, for several arms.
 ///
 /// Clients wait in short bursts, whose lines could not be told apart. The cumulative lines stay separate.
-pub(super) fn waiting_overlay(runs: &[&Run], scale: &Scale) -> Figure {
+pub(super) fn waiting_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) -> Figure {
     let mut layers = Vec::new();
     let mut max_minutes: f64 = 0.0;
     for (index, run) in runs.iter().enumerate() {
@@ -305,21 +316,22 @@ pub(super) fn waiting_overlay(runs: &[&Run], scale: &Scale) -> Figure {
             points.push((stats.to_seconds, minutes));
         }
         max_minutes = max_minutes.max(minutes);
-        layers.push(arm_line(points, index, runs.len()).labelled(&run.arm));
+        layers.push(arm_line(points, index, markers).labelled(&run.arm));
     }
     let y_axis = Axis::from_zero("Cumulative waiting (client minutes)", max_minutes);
     let figure = scale.figure("Cumulative waiting of the arms".to_owned(), y_axis, layers);
     Figure { height: OVERLAY_HEIGHT, ..figure }
 }
 
-/// Returns the line of the arm with the given index, in a chart that overlays `arm_count` arms.
-fn arm_line(points: Vec<Point>, index: usize, arm_count: usize) -> Mark {
+/// Returns the line of the arm with the given index, in a chart whose arms have the given markers.
+fn arm_line(points: Vec<Point>, index: usize, markers: &[Marker]) -> Mark {
+    let marker = markers[index];
     // Stagger the markers of the arms, so that lines that coincide remain visible.
-    let offset = (index as f64 + 0.5) / arm_count as f64;
+    let offset = (index as f64 + 0.5) / markers.len() as f64;
     let marked_point = |number: usize| {
         let seconds = points.last()?.0 * (number as f64 + offset) / MARKERS_PER_LINE as f64;
         points.iter().find(|point| point.0 >= seconds).copied()
     };
     let marked = (0..MARKERS_PER_LINE).filter_map(marked_point).collect();
-    Mark::MarkedLine { points, stroke: Stroke::for_series(index), marked, marker: Marker::for_series(index) }
+    Mark::MarkedLine { points, stroke: Stroke::for_series(index, marker.colour), marked, marker }
 }

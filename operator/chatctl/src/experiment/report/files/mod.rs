@@ -5,20 +5,22 @@ use std::{fmt::Write as _, fs, path::Path};
 use anstream::eprintln;
 use anyhow::{Context, Result, bail};
 use elasticity::{interval::IntervalStats, sample::Totals};
+use serde::Serialize;
 
 use super::{
-    charts::{self, Charts},
+    charts::{self, Chart},
     decisions,
     escape::quote_csv_field,
     html,
+    tidy::{Table, TidyTables, TimeSeriesColumns},
 };
-use crate::experiment::{
-    metrics::Column,
-    results::{self, Results, Run, pareto::ParetoFront},
-};
+use crate::experiment::results::{self, Results, Run};
 
 const SAMPLES_FILE: &str = "samples.csv";
 const SUMMARY_FILE: &str = "summary.csv";
+const STATISTICS_FILE: &str = "statistics.csv";
+const BY_CASE_FILE: &str = "by-case.csv";
+const OVERALL_FILE: &str = "overall.csv";
 const CHARTS_DIRECTORY: &str = "charts";
 const INFALLIBLE_WRITE: &str = "writing to a String cannot fail";
 
@@ -63,7 +65,8 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
     let mut names = (1..).map(|number| directory.join(format!("earlier-{number}")));
     let Some(earlier) = names.find(|name| !name.exists()) else { return Ok(()) };
     create_directory(&earlier)?;
-    for name in [SAMPLES_FILE, SUMMARY_FILE, decisions::FILE, CHARTS_DIRECTORY, html::FILE, results::FILE] {
+    let tables = [SAMPLES_FILE, SUMMARY_FILE, STATISTICS_FILE, BY_CASE_FILE, OVERALL_FILE, decisions::FILE];
+    for name in tables.into_iter().chain([CHARTS_DIRECTORY, html::FILE, results::FILE]) {
         let file = directory.join(name);
         if file.exists() {
             fs::rename(&file, earlier.join(name))
@@ -74,34 +77,69 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the name and contents of each result file. Chart files are omitted, since the report embeds the
-/// charts.
-pub(crate) fn render_files(results: &Results) -> Result<[(&'static str, String); 5]> {
-    let front = ParetoFront::from_results(results);
-    render_files_with_charts(results, &front, &Charts::render(results, &front)?)
+/// The contents of `results.json`. The tables are computed from the runs, and are not read back.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ResultsFile<'a> {
+    #[serde(flatten)]
+    results: &'a Results,
+    statistics: &'a Table,
+    #[serde(skip_serializing_if = "Table::is_empty")]
+    by_case: &'a Table,
+    #[serde(skip_serializing_if = "Table::is_empty")]
+    overall: &'a Table,
 }
 
-fn render_files_with_charts(
-    results: &Results,
-    front: &ParetoFront<'_>,
-    charts: &Charts<'_>,
-) -> Result<[(&'static str, String); 5]> {
-    let warning = decisions::incomplete_csv_warning(results);
-    Ok([
-        (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
+/// The name and contents of a result file.
+type File = (&'static str, String);
+
+/// Returns the result files. Chart files are omitted, since the report embeds the charts.
+pub(crate) fn render_files(results: &Results) -> Result<Vec<File>> {
+    Ok(render_files_and_charts(results)?.0)
+}
+
+fn render_files_and_charts(results: &Results) -> Result<(Vec<File>, Vec<Chart>)> {
+    let tables = TidyTables::new(results);
+    let TidyTables { statistics, by_case, overall, .. } = &tables;
+    let json = serde_json::to_string_pretty(&ResultsFile { results, statistics, by_case, overall })? + "\n";
+    let report = html::render(results, decisions::incomplete_csv_warning(results).as_deref())?;
+    let mut files = vec![
+        (results::FILE, json),
         (SAMPLES_FILE, samples_csv(results)),
-        (SUMMARY_FILE, summary_csv(results)),
         (decisions::FILE, decisions::csv(results)),
-        (html::FILE, html::render(results, front, charts, warning.as_deref())?),
-    ])
+        (html::FILE, report.html),
+    ];
+    files.extend(table_files(&tables));
+    Ok((files, report.charts))
+}
+
+/// Returns the CSV files of the tables that have rows.
+fn table_files(TidyTables { summary, statistics, by_case, overall }: &TidyTables) -> Vec<File> {
+    let tables = [
+        (SUMMARY_FILE, summary),
+        (STATISTICS_FILE, statistics),
+        (BY_CASE_FILE, by_case),
+        (OVERALL_FILE, overall),
+    ];
+    tables
+        .into_iter()
+        .filter(|(_, table)| !table.is_empty())
+        .map(|(name, table)| (name, table.to_csv()))
+        .collect()
 }
 
 /// Writes all result files and charts to the directory `out`.
 pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
-    let front = ParetoFront::from_results(results);
-    let charts = Charts::render(results, &front)?;
-    for (name, text) in render_files_with_charts(results, &front, &charts)? {
-        write_atomically(&out.join(name), &text)?;
+    let (files, charts) = render_files_and_charts(results)?;
+    for (name, text) in &files {
+        write_atomically(&out.join(name), text)?;
+    }
+    // Delete the tables of an earlier study, so that they are not mistaken for current ones.
+    for name in [BY_CASE_FILE, OVERALL_FILE] {
+        let file = out.join(name);
+        if file.exists() && files.iter().all(|(written, _)| *written != name) {
+            fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
+        }
     }
     write_charts(&charts, out)
 }
@@ -125,15 +163,16 @@ pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<Option<String>
         write_atomically(&decisions_file, &decisions::csv(results))?;
         warning = decisions::incomplete_csv_warning(results);
     }
-    let front = ParetoFront::from_results(results);
-    let charts = Charts::render(results, &front)?;
-    write_atomically(&out.join(SUMMARY_FILE), &summary_csv(results))?;
-    write_atomically(&out.join(html::FILE), &html::render(results, &front, &charts, warning.as_deref())?)?;
-    write_charts(&charts, out)?;
+    for (name, text) in table_files(&TidyTables::new(results)) {
+        write_atomically(&out.join(name), &text)?;
+    }
+    let report = html::render(results, warning.as_deref())?;
+    write_atomically(&out.join(html::FILE), &report.html)?;
+    write_charts(&report.charts, out)?;
     Ok(warning)
 }
 
-fn write_charts(charts: &Charts<'_>, out: &Path) -> Result<()> {
+fn write_charts(charts: &[Chart], out: &Path) -> Result<()> {
     let directory = out.join(CHARTS_DIRECTORY);
     create_directory(&directory)?;
     // Delete previously generated charts, so that charts of removed arms are not mistaken for current ones.
@@ -143,7 +182,7 @@ fn write_charts(charts: &Charts<'_>, out: &Path) -> Result<()> {
             fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
         }
     }
-    for chart in charts.iter() {
+    for chart in charts {
         write_atomically(&directory.join(&chart.file), &chart.svg)?;
     }
     Ok(())
@@ -165,9 +204,11 @@ fn samples_csv(results: &Results) -> String {
     if is_downsampled {
         text += ",min_clients,max_clients,min_serving,max_serving,max_running";
     }
+    text += &TimeSeriesColumns::headings(results);
     text.push('\n');
     for (run, (rows, row_stats)) in results.runs.iter().zip(all_rows) {
         let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
+        let last_columns = TimeSeriesColumns::of(results, run);
         for (index, totals) in rows.into_iter().enumerate() {
             let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } =
                 totals;
@@ -189,25 +230,8 @@ fn samples_csv(results: &Results) -> String {
                 )
                 .expect(INFALLIBLE_WRITE);
             }
-            text.push('\n');
+            last_columns.end_row(&mut text, *seconds);
         }
-    }
-    text
-}
-
-/// Renders `summary.csv`, with one row per run.
-fn summary_csv(results: &Results) -> String {
-    let columns: Vec<&Column> = Column::available(results).collect();
-    let keys: Vec<&str> = columns.iter().map(|column| column.key).collect();
-    let mut text = format!("arm,repeat,seed,{}\n", keys.join(","));
-    for run in &results.runs {
-        let seed = run.seed.map(|seed| seed.to_string()).unwrap_or_default();
-        let cell = |column: &&Column| {
-            column.value_for(results, run).map(|value| value.to_string()).unwrap_or_default()
-        };
-        let cells: Vec<String> = columns.iter().map(cell).collect();
-        writeln!(text, "{},{},{seed},{}", quote_csv_field(&run.arm), run.repeat, cells.join(","))
-            .expect(INFALLIBLE_WRITE);
     }
     text
 }

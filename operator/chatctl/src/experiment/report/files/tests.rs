@@ -94,7 +94,7 @@ fn new_metrics_follow_the_released_columns_of_the_summary() {
         "[{name: a, room: {replicas: 2}}]",
         &[],
     );
-    let text = summary_csv(&results);
+    let text = TidyTables::new(&results).summary.to_csv();
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].ends_with(",reconnectsPerClientHour,p99Ms,peakNodes,utilisationPercent"), "{text}");
     assert!(lines[1].ends_with(",0,,2,75"), "{text}");

@@ -1,0 +1,264 @@
+//! Compares the arms with the reference in each case, and with each other over all cases.
+//!
+//! The reference is an arm or a sweep. Cost alone would favour an arm that lets clients wait, so an arm's cost is
+//! compared with the cost on the reference's Pareto front at the same waiting.
+
+use std::collections::BTreeSet;
+
+use elasticity::statistics::geometric_mean;
+
+use super::{
+    Results,
+    cases::CaseResults,
+    pareto::{self, MIN_RESOLVED_WAITING_PERCENT, ParetoFront},
+};
+use crate::experiment::{
+    metrics::{COST_MULTIPLE, RECONNECTS},
+    spec::{case::CaseLabel, sweep},
+};
+
+pub(crate) struct Comparison<'a> {
+    /// Name of the reference arm or sweep.
+    pub(crate) reference: &'a str,
+    /// Maximum percentage of time that clients may spend waiting for a connection.
+    pub(crate) max_waiting_percent: f64,
+    /// Number of cases of the experiment, including cases without runs.
+    pub(crate) case_count: usize,
+    /// One entry for each case and arm, in the order of the manifest. An arm that failed in a case has no entry for
+    /// that case.
+    pub(crate) outcomes: Vec<Outcome<'a>>,
+    /// One entry for each arm that has an outcome, in the order of the manifest.
+    pub(crate) overall: Vec<Overall<'a>>,
+}
+
+/// The medians of an arm in one case, or an interpolation between the medians of two arms.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Medians {
+    pub(crate) waiting: f64,
+    pub(crate) cost: f64,
+    pub(crate) cost_multiple: Option<f64>,
+    pub(crate) reconnects: Option<f64>,
+}
+
+/// How one arm did in one case.
+#[derive(Clone, Copy)]
+pub(crate) struct Outcome<'a> {
+    /// `None` if the experiment is not a study.
+    pub(crate) case: Option<&'a CaseLabel>,
+    pub(crate) arm: &'a str,
+    /// See [`pareto::Point::group`].
+    pub(crate) group: &'a str,
+    pub(crate) medians: Medians,
+    pub(crate) meets_objective: bool,
+    /// `None` if an arm of the reference failed or did not run in this case.
+    pub(crate) reference: Option<ReferenceOutcome>,
+}
+
+/// How the reference did in the case of an [`Outcome`].
+#[derive(Clone, Copy)]
+pub(crate) struct ReferenceOutcome {
+    /// The point of the Pareto front that the outcome is compared with.
+    pub(crate) at_same_waiting: Medians,
+    /// The cheapest arm that meets the objective, if there is one.
+    pub(crate) cheapest_within_objective: Option<Medians>,
+    pub(crate) least_waiting: f64,
+}
+
+/// How one arm did over all cases.
+pub(crate) struct Overall<'a> {
+    pub(crate) arm: &'a str,
+    pub(crate) group: &'a str,
+    /// Number of cases in which the arm has an outcome.
+    pub(crate) cases: usize,
+    pub(crate) cases_within_objective: usize,
+    /// Number of cases in which the arm missed the objective, and an arm of the reference met it.
+    pub(crate) avoidable_misses: usize,
+    pub(crate) mean_waiting: f64,
+    /// Geometric mean of "cost / ideal". `None` if it is unknown in any case.
+    pub(crate) mean_cost_multiple: Option<f64>,
+    /// Geometric mean of [`Outcome::cost_ratio`]. `None` if it is unknown in any case.
+    pub(crate) mean_cost_ratio: Option<f64>,
+    pub(crate) highest_waiting: Outcome<'a>,
+    pub(crate) highest_cost_multiple: Option<Outcome<'a>>,
+    pub(crate) highest_cost_ratio: Option<Outcome<'a>>,
+}
+
+impl<'a> Outcome<'a> {
+    /// Returns the arm's cost divided by the reference's cost at the same waiting.
+    pub(crate) fn cost_ratio(&self) -> Option<f64> {
+        let reference_cost = self.reference?.at_same_waiting.cost;
+        (reference_cost > 0.0).then(|| self.medians.cost / reference_cost)
+    }
+
+    pub(crate) fn is_avoidable_miss(&self) -> bool {
+        !self.meets_objective
+            && self.reference.is_some_and(|reference| reference.cheapest_within_objective.is_some())
+    }
+
+    pub(crate) fn case_name(&self) -> Option<&'a str> {
+        self.case.map(|label| &*label.name)
+    }
+}
+
+impl<'a> Comparison<'a> {
+    /// Compares the arms in `cases`, which are the cases of `results`. Returns `None` if the experiment is not a study
+    /// and sets no reference.
+    pub(crate) fn new(results: &'a Results, cases: &'a [CaseResults<'a>]) -> Option<Self> {
+        let spec = &results.experiment;
+        if !results.is_study() && spec.reference.is_none() {
+            return None;
+        }
+        let first_arm = &spec.arms.first()?.name;
+        let reference = spec.reference.as_deref().or(sweep::sweep_name(first_arm)).unwrap_or(first_arm);
+        let outcomes: Vec<_> = cases.iter().flat_map(|case| outcomes_in(case, reference)).collect();
+        let overall = spec.arms.iter().filter_map(|arm| Overall::of(&arm.name, &outcomes)).collect();
+        let max_waiting_percent = pareto::max_waiting_percent(spec);
+        Some(Self { reference, max_waiting_percent, case_count: spec.case_count(), outcomes, overall })
+    }
+
+    pub(crate) fn outcomes_of(&self, arm: &str) -> impl Iterator<Item = &Outcome<'a>> {
+        self.outcomes.iter().filter(move |outcome| outcome.arm == arm)
+    }
+
+    /// Returns all arms if there are at most `count`. Otherwise, selects the first arm and the best arm of each
+    /// group, up to `count` arms in total. The result is in the order of the manifest.
+    ///
+    /// The best arm is the arm that meets the objective in the most cases. Ties go to the cheapest arm.
+    pub(crate) fn best_arms(&self, count: usize) -> Vec<&Overall<'a>> {
+        if self.overall.len() <= count {
+            return self.overall.iter().collect();
+        }
+        let cost = |arm: &Overall<'_>| arm.mean_cost_multiple.unwrap_or(f64::INFINITY);
+        let mut ranked: Vec<_> = self.overall.iter().enumerate().collect();
+        ranked.sort_by(|(_, a), (_, b)| {
+            let by_objective = (b.cases_within_objective, b.cases).cmp(&(a.cases_within_objective, a.cases));
+            by_objective.then(cost(a).total_cmp(&cost(b)))
+        });
+        let mut groups = BTreeSet::new();
+        let mut selected = BTreeSet::from([0]);
+        for (index, arm) in ranked {
+            if groups.insert(arm.group) && selected.len() < count {
+                selected.insert(index);
+            }
+        }
+        selected.into_iter().map(|index| &self.overall[index]).collect()
+    }
+}
+
+impl<'a> Overall<'a> {
+    /// Returns `None` if `arm` has no outcome.
+    fn of(arm: &'a str, outcomes: &[Outcome<'a>]) -> Option<Self> {
+        let own: Vec<Outcome<'a>> = outcomes.iter().filter(|outcome| outcome.arm == arm).copied().collect();
+        let mean = |value: fn(&Outcome<'a>) -> Option<f64>| {
+            geometric_mean(&own.iter().map(value).collect::<Option<Vec<_>>>()?)
+        };
+        // `max_by` returns the last of equal values, so the reversal selects the first case.
+        let highest = |value: fn(&Outcome<'a>) -> Option<f64>| {
+            let known = own.iter().rev().filter_map(|outcome| Some((value(outcome)?, *outcome)));
+            known.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, outcome)| outcome)
+        };
+        let highest_waiting = highest(|outcome| Some(outcome.medians.waiting))?;
+        Some(Self {
+            arm,
+            group: highest_waiting.group,
+            cases: own.len(),
+            cases_within_objective: own.iter().filter(|outcome| outcome.meets_objective).count(),
+            avoidable_misses: own.iter().filter(|outcome| outcome.is_avoidable_miss()).count(),
+            mean_waiting: own.iter().map(|outcome| outcome.medians.waiting).sum::<f64>() / own.len() as f64,
+            mean_cost_multiple: mean(|outcome| outcome.medians.cost_multiple),
+            mean_cost_ratio: mean(Outcome::cost_ratio),
+            highest_waiting,
+            highest_cost_multiple: highest(|outcome| outcome.medians.cost_multiple),
+            highest_cost_ratio: highest(Outcome::cost_ratio),
+        })
+    }
+}
+
+fn outcomes_in<'a>(case: &'a CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> {
+    let results: &Results = &case.results;
+    let ParetoFront { points, max_waiting_percent } = ParetoFront::from_results(results);
+    let mut outcomes = Vec::new();
+    for point in points.iter().filter(|point| !point.has_failed) {
+        let medians = Medians {
+            waiting: point.waiting,
+            cost: point.cost,
+            cost_multiple: COST_MULTIPLE.median(results, &point.runs),
+            reconnects: RECONNECTS.median(results, &point.runs),
+        };
+        outcomes.push(Outcome {
+            case: case.label,
+            arm: &point.runs.arm.name,
+            group: point.group,
+            medians,
+            meets_objective: point.waiting <= max_waiting_percent,
+            reference: None,
+        });
+    }
+    let reference_arms: Vec<Medians> = outcomes
+        .iter()
+        .filter(|outcome| sweep::refers_to(reference, outcome.arm))
+        .map(|outcome| outcome.medians)
+        .collect();
+    let expected =
+        results.experiment.arms.iter().filter(|arm| sweep::refers_to(reference, &arm.name)).count();
+    // The front of only some of the arms would make the other arms look better than they are.
+    if reference_arms.len() < expected {
+        return outcomes;
+    }
+    let front = pareto_front(reference_arms);
+    let Some(least_waiting) = front.last().map(|arm| arm.waiting) else { return outcomes };
+    let cheapest_within_objective = front.iter().find(|arm| arm.waiting <= max_waiting_percent).copied();
+    for outcome in &mut outcomes {
+        let at_same_waiting = interpolate(&front, outcome.medians.waiting);
+        outcome.reference =
+            Some(ReferenceOutcome { at_same_waiting, cheapest_within_objective, least_waiting });
+    }
+    outcomes
+}
+
+/// Returns the arms for which no other arm has both lower cost and less waiting, by ascending cost.
+fn pareto_front(mut arms: Vec<Medians>) -> Vec<Medians> {
+    arms.sort_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)));
+    arms.dedup_by(|dearer, cheaper| dearer.waiting >= cheaper.waiting);
+    arms
+}
+
+/// Returns the point of `front` at `waiting`, or the nearer end of the front if `waiting` is beyond it. `front` must
+/// not be empty.
+///
+/// The interpolation is linear in the logarithm of the waiting, because each additional node removes a fraction of
+/// the waiting, not a fixed amount.
+fn interpolate(front: &[Medians], waiting: f64) -> Medians {
+    let position = |waiting: f64| waiting.max(MIN_RESOLVED_WAITING_PERCENT).ln();
+    let (cheaper, dearer) = match front.iter().position(|arm| position(arm.waiting) <= position(waiting)) {
+        Some(0) => return front[0],
+        Some(index) => (front[index - 1], front[index]),
+        None => return front[front.len() - 1],
+    };
+    let fraction = (position(waiting) - position(dearer.waiting))
+        / (position(cheaper.waiting) - position(dearer.waiting));
+    let between = |(dearer, cheaper): (f64, f64)| dearer + fraction * (cheaper - dearer);
+    Medians {
+        waiting,
+        cost: between((dearer.cost, cheaper.cost)),
+        cost_multiple: dearer.cost_multiple.zip(cheaper.cost_multiple).map(between),
+        reconnects: dearer.reconnects.zip(cheaper.reconnects).map(between),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_front_omits_dominated_arms_and_is_interpolated_between_its_ends() {
+        let arm = |(waiting, cost)| Medians { waiting, cost, cost_multiple: None, reconnects: None };
+        let front = pareto_front([(0.01, 200.0), (0.1, 900.0), (2.0, 150.0), (1.0, 100.0)].map(arm).into());
+        for (waiting, cost) in [(50.0, 100.0), (1.0, 100.0), (0.1, 150.0), (0.01, 200.0), (0.0, 200.0)] {
+            assert!((interpolate(&front, waiting).cost - cost).abs() < 1e-9, "{waiting}");
+        }
+        let ending_at_zero = pareto_front([(0.01, 100.0), (0.0, 200.0)].map(arm).into());
+        assert!((interpolate(&ending_at_zero, 0.001).cost - 150.0).abs() < 1e-9);
+        assert_eq!(interpolate(&ending_at_zero, 0.0).cost, 200.0);
+    }
+}

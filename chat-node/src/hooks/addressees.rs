@@ -9,7 +9,7 @@ use chat_protocol::name::is_valid_nick;
 use chat_session::HookAddressees;
 use contract::config::ChatLimits;
 
-use super::markup::{self, Syntax};
+use super::markup::{self, LinkLabels, Syntax};
 use crate::push::mentions::{Word, visit_words};
 
 /// Maximum total size of the names in a [`NameSet`]. It is twice the size of a message, so it only limits the words of
@@ -46,7 +46,8 @@ impl Addressees {
     }
 
     pub(super) fn add_field(&mut self, text: &str, syntax: Syntax, scope: Scope) {
-        let prose = markup::extract_prose(text, syntax, |name| self.add_explicit(name));
+        let labels = if scope == Scope::AllWords { LinkLabels::Prose } else { LinkLabels::Literal };
+        let prose = markup::extract_prose(text, syntax, labels, |name| self.add_explicit(name));
         if scope != Scope::Explicit {
             self.add_prose(&prose, scope);
         }

@@ -37,7 +37,9 @@ pub(super) enum Syntax {
 enum Inline {
     /// Text that belongs to the sender's prose.
     Prose(String),
-    /// Text whose words address nobody, such as a link with its label.
+    /// A link with its label.
+    Link(String),
+    /// Text whose words address nobody, such as an escaped mention.
     Literal(String),
     /// A mention in angle brackets. `name` is a user's name, `here` or `channel`.
     Mention { text: String, name: String },
@@ -45,7 +47,7 @@ enum Inline {
 
 impl Inline {
     fn into_text(self) -> String {
-        let (Self::Prose(text) | Self::Literal(text) | Self::Mention { text, .. }) = self;
+        let (Self::Prose(text) | Self::Link(text) | Self::Literal(text) | Self::Mention { text, .. }) = self;
         text
     }
 }
@@ -58,12 +60,25 @@ pub(super) fn convert(text: &str, syntax: Syntax) -> String {
     convert_with(text, syntax, &mut Inline::into_text)
 }
 
-/// Converts a sender's text like [`convert`], but without its links and its mentions in angle brackets. Passes the name
-/// in each of those mentions to `on_mention`.
-pub(super) fn extract_prose(text: &str, syntax: Syntax, mut on_mention: impl FnMut(&str)) -> String {
+/// Whether the label of a link is part of the sender's prose.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum LinkLabels {
+    Prose,
+    Literal,
+}
+
+/// Converts a sender's text like [`convert`], but without its literal parts and its mentions in angle brackets. Passes the
+/// name in each of those mentions to `on_mention`.
+pub(super) fn extract_prose(
+    text: &str,
+    syntax: Syntax,
+    labels: LinkLabels,
+    mut on_mention: impl FnMut(&str),
+) -> String {
     convert_with(text, syntax, &mut |inline| match inline {
         Inline::Prose(text) => text,
-        Inline::Literal(_) => OBJECT_REPLACEMENT.to_owned(),
+        Inline::Link(text) if labels == LinkLabels::Prose => text,
+        Inline::Link(_) | Inline::Literal(_) => OBJECT_REPLACEMENT.to_owned(),
         Inline::Mention { name, .. } => {
             on_mention(&name);
             OBJECT_REPLACEMENT.to_owned()
@@ -335,7 +350,7 @@ fn parse_angle_brackets(text: &str, syntax: Syntax) -> Parsed<'_> {
         |shown: &str, name: &str| Inline::Mention { text: format!("@{shown}"), name: name.to_owned() };
     let inline = match target.split_at_checked(1)? {
         _ if label.is_empty() && target.trim_end().contains(' ') => return None,
-        _ if is_url(target) => Inline::Literal(format_link(&label, target)),
+        _ if is_url(target) => Inline::Link(format_link(&label, target)),
         ("!", command) => match command.strip_prefix("subteam^") {
             Some(group) if label.is_empty() => mention(group, group),
             Some(_) => Inline::Mention { name: label.trim_start_matches('@').to_owned(), text: label },
@@ -388,6 +403,6 @@ fn parse_markdown_link(text: &str) -> Parsed<'_> {
     let after = after.strip_prefix(')')?;
     is_url(url).then(|| {
         let label = convert_line(label, Syntax::Markdown, &mut Inline::into_text);
-        (Inline::Literal(format_link(&label, url)), after)
+        (Inline::Link(format_link(&label, url)), after)
     })
 }

@@ -44,7 +44,12 @@ fn section(text: &Value) -> Value {
 
 #[test]
 fn ordinary_text_needs_no_list_of_addressees() {
-    for text in ["ann: *disk* full @here", "<!channel> <@bob> `anna` https://a.test/more", "[cc @ann]"] {
+    for text in [
+        "ann: *disk* full @here",
+        "<!channel> <@bob> `anna` https://a.test/more",
+        "[cc @ann]",
+        "<https://a.test|ask @ann>",
+    ] {
         assert!(render(&json!({"text": text})).expect("a text").addressees.is_none(), "{text}");
     }
 }
@@ -97,7 +102,7 @@ fn a_flood_of_words_displaces_no_explicit_mention() {
 
 #[test]
 fn truncation_at_any_position_keeps_the_addressees() {
-    let ending = " @anna @channels `a bob` ann.txt <https://a.test|@here> end";
+    let ending = " @anna @channels `a bob` ann.txt &lt;@bob&gt; end";
     for kept_bytes in 0..ending.len() {
         let text = "-".repeat(MAX_TEXT_BYTES - kept_bytes) + ending;
         assert_notifies(&json!({"text": text}), &["anna"]);
@@ -107,8 +112,9 @@ fn truncation_at_any_position_keeps_the_addressees() {
 /// How a sender has written a name.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 enum Spelling {
-    /// In code, in a link or escaped.
+    /// In code, in a URL or escaped.
     Quoted,
+    LinkLabel,
     Bare,
     AtSign,
     Explicit,
@@ -139,7 +145,7 @@ fn token() -> impl Strategy<Value = Token> {
             7 if is_user => (format!("&lt;{name}&gt;"), Spelling::Bare),
             8 => (format!("`@{name} <{command}>`"), Spelling::Quoted),
             9 => (format!("\n```\n@{name}\n```\n"), Spelling::Quoted),
-            10 => (format!("<https://a.test|ask @{name}>"), Spelling::Quoted),
+            10 => (format!("<https://a.test|ask @{name}>"), Spelling::LinkLabel),
             11 => (format!("&lt;{command}&gt;"), Spelling::Quoted),
             12 => (format!("<!date^1^{{date}}|@{name}>"), Spelling::Quoted),
             _ => (format!("https://a.test/@{name}"), Spelling::Quoted),
@@ -197,7 +203,7 @@ impl Place {
     /// The reference model: returns whether a name with this spelling addresses its user in this place.
     fn addresses(self, spelling: Spelling, links_names: bool) -> bool {
         match self {
-            Self::Text(_) | Self::FieldValue | Self::Formatted(_) => spelling >= Spelling::Bare,
+            Self::Text(_) | Self::FieldValue | Self::Formatted(_) => spelling >= Spelling::LinkLabel,
             Self::Caption(_) | Self::FieldTitle if links_names => spelling >= Spelling::AtSign,
             Self::Caption(_) | Self::FieldTitle | Self::Verbatim | Self::RichText(_) => {
                 spelling == Spelling::Explicit

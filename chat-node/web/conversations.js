@@ -34,6 +34,7 @@ export const SERVER = '*';
  * - `moreUnread`: it has more of them than the page loads.
  * - `summary`: the server's count of the unread messages, while they are not all loaded.
  * - `mentionIds`: the msgids of the latest unread messages that address the user. They stay while it is open.
+ * - `unreadWhenOpened`: the unread count at the time when it last came into view.
  * - `missesAfter`: the time after which messages may be missing, until the history is reloaded after a disconnect.
  * - `marker`: the time after which the “New” divider stands, or null.
  * - `typing`: who is typing, and until when that is shown.
@@ -60,6 +61,7 @@ export function newBuffer(name, kind) {
     moreUnread: false,
     summary: null,
     mentionIds: [],
+    unreadWhenOpened: 0,
     missesAfter: null,
     readUpTo: null,
     toldUpTo: 0,

@@ -7,13 +7,12 @@ import { FilePreviews } from './attachments/file-previews.js';
 import { buildRow } from './rows-view.js';
 import { findMessage, shownItems } from './messages/shown-items.js';
 import { rows } from './timeline.js';
+import { MAX_UNREAD_TO_OPEN_AT_DIVIDER, dividerTime } from './unread/unread.js';
 
 const NEAR_BOTTOM_PX = 60;
 const NEAR_TOP_PX = 300;
 const MAX_ANCHORS = 6;
 const DAY_CHECK_MS = 30_000;
-/** More unread messages take several pages of history, and each page would move the “New” divider. */
-const MAX_UNREAD_TO_FOLLOW_MARKER = 200;
 
 export class LogView {
   #chat;
@@ -28,8 +27,7 @@ export class LogView {
   #scrollPositions = new Map();
   #drawnKey = null;
   #drawnBuffer = null;
-  /** The conversations at the previous `render`, which still have the unread count of one that is being opened. */
-  #previousBuffers = new Map();
+  #drawnMarker = null;
   #atBottom = true;
   #knownHeight = 0;
   #newBelow = 0;
@@ -61,8 +59,6 @@ export class LogView {
     const excerpt = state.excerpt?.items.length > 0 ? state.excerpt : null;
     const day = new Date().toDateString();
     const switched = state.active !== this.#drawnKey;
-    const unreadCount = this.#previousBuffers.get(state.active)?.unread ?? 0;
-    this.#previousBuffers = state.buffers;
     const isSame = buffer === this.#drawnBuffer && excerpt === this.#drawnExcerpt && day === this.#drawnDay;
     this.#previews.noteState(state);
     const havePreviewsChanged = this.#previews.revision !== this.#drawnPreviewRevision;
@@ -70,16 +66,17 @@ export class LogView {
     if (!switched && isSame && !havePreviewsChanged && state.jump === this.#doneJump) return this.#reportPosition();
     const addsOldRows = this.#drawnBuffer?.loading === 'before' || Boolean(this.#drawnBuffer?.reloading);
     this.#log.setAttribute('aria-busy', String(switched || addsOldRows || excerpt !== this.#drawnExcerpt));
-    if (switched) this.#leaveConversation(state, unreadCount);
+    if (switched) this.#leaveConversation(state);
+    const marker = dividerTime(buffer, excerpt);
     const anchors = switched || this.#atBottom ? [] : this.#visibleAnchors();
     if (
       switched ||
       havePreviewsChanged ||
       items !== this.#drawnItems ||
-      buffer.marker !== this.#drawnBuffer?.marker ||
+      marker !== this.#drawnMarker ||
       day !== this.#drawnDay
     ) {
-      this.#drawRows(rows(items, { marker: excerpt ? null : buffer.marker, now: Date.now() }));
+      this.#drawRows(rows(items, { marker, now: Date.now() }));
     }
     this.#drawOlder(
       excerpt ? { ...buffer, loading: '', end: excerpt.hasOlder ? '' : 'reached' } : buffer,
@@ -97,6 +94,7 @@ export class LogView {
     this.#drawnKey = state.active;
     this.#drawnBuffer = buffer;
     this.#drawnItems = items;
+    this.#drawnMarker = marker;
     this.#drawnExcerpt = excerpt;
     this.#drawnDay = day;
     if (isBack || hasSent) this.#updateAtBottom();
@@ -110,7 +108,6 @@ export class LogView {
     this.#rows.replaceChildren();
     this.#drawnRows.clear();
     this.#scrollPositions.clear();
-    this.#previousBuffers = new Map();
     this.#drawnKey = null;
     this.#drawnBuffer = null;
     this.#drawnExcerpt = null;
@@ -177,8 +174,7 @@ export class LogView {
     if (kept) this.#log.scrollTop = this.#drawnRows.get(kept.key).element.offsetTop - kept.offset;
   }
 
-  /** `unreadCount` is that of the conversation that is being opened. */
-  #leaveConversation(state, unreadCount) {
+  #leaveConversation(state) {
     const position = this.#atBottom || this.#drawnExcerpt ? null : this.#log.scrollTop;
     if (this.#drawnKey !== null) this.#scrollPositions.set(this.#drawnKey, position);
     for (const key of this.#scrollPositions.keys()) if (!state.buffers.has(key)) this.#scrollPositions.delete(key);
@@ -187,7 +183,8 @@ export class LogView {
     this.#drawnExcerpt = null;
     this.#newBelow = 0;
     // The first conversation of a visit, and a long backlog, stay at the newest message. A button leads to the divider.
-    this.#followsMarker = this.#drawnKey !== null && unreadCount <= MAX_UNREAD_TO_FOLLOW_MARKER;
+    const { unreadWhenOpened } = state.buffers.get(state.active);
+    this.#followsMarker = this.#drawnKey !== null && unreadWhenOpened <= MAX_UNREAD_TO_OPEN_AT_DIVIDER;
   }
 
   #restoreScroll(buffer) {

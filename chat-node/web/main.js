@@ -37,6 +37,8 @@ const FALLBACK_CHANNEL = '#lobby';
 const MAX_PROPOSED_CHANNELS = 3;
 const SAVE_EVERY_MS = 1_000;
 const RENDER_FALLBACK_MS = 150;
+/** The pause after rendering, relative to its duration. A slow device needs the time for a burst of lines. */
+const RENDER_PAUSE_FACTOR = 2;
 const RETRY_MS = 2_000;
 /** `localhost` is the address of a tunnel, such as `kubectl port-forward`. */
 const IS_ENCRYPTED = location.protocol === 'https:' || location.hostname === 'localhost';
@@ -75,6 +77,7 @@ byId('load-problem').remove();
 const reloadOffer = new ReloadOffer(() => store.saveAndVerify() && !composer.hasUnstoredInput);
 const store = new SessionStore(findStorage('sessionStorage'), findStorage('localStorage'));
 let renderScheduled = false;
+let renderPausedUntil = 0;
 let proposedChannels = FALLBACK_CHANNEL;
 /** Whether the channels of the login form are the page's suggestion, and neither typed nor those of a link. */
 let areChannelsSuggested = true;
@@ -154,7 +157,7 @@ const actions = {
 const view = new View(chat, actions, findStorage('localStorage'));
 const people = new PeopleView(chat, actions);
 const log = new LogView(chat, actions);
-const logPointers = new LogPointers(actions.jumpTo);
+const logPointers = new LogPointers(chat.history);
 
 function navigate(callback) {
   drawers.close();
@@ -173,15 +176,18 @@ function scheduleRender() {
     if (!renderScheduled) return;
     clearTimeout(timer);
     renderScheduled = false;
+    const startedAt = performance.now();
     notifications.render(chat.state);
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
     nickColours.selectConversation(state.active);
     for (const part of [view, people, channelView, archiveView, composer, log, logPointers, tools, menu]) part.render(state);
     for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
+    renderPausedUntil = performance.now() + (performance.now() - startedAt) * RENDER_PAUSE_FACTOR;
   };
+  const onFrame = () => (renderScheduled && performance.now() < renderPausedUntil ? requestAnimationFrame(onFrame) : render());
   const timer = setTimeout(render, RENDER_FALLBACK_MS);
-  requestAnimationFrame(render);
+  requestAnimationFrame(onFrame);
 }
 
 /**

@@ -18,7 +18,7 @@ import { noPreferences, withPreferences } from './settings/preferences.js';
 import { withReadingUpdated } from './unread/reading.js';
 import { withRemembered } from './remembered.js';
 import { withReplyTarget } from './unread/reply-lookup.js';
-import { withSummaries } from './unread/summaries.js';
+import { loadsBacklog, withSummaries } from './unread/summaries.js';
 import { withoutRedacted } from './messages/shown-items.js';
 import { gapItem, mergeHistory, replaceItem } from './timeline.js';
 import { afterHistory } from './unread/unread.js';
@@ -228,7 +228,7 @@ function withHistory(state, { key, messages, mode, gap = '', now }) {
     const isEnd = gap === '' && (mode === 'before' ? items === buffer.items : messages.length === 0);
     const missesAfter = mode === 'latest' ? null : buffer.missesAfter;
     const next = { ...buffer, items, missesAfter, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
-    return withoutOutdated(afterHistory(next, isInView(state, key)));
+    return withoutOutdated(afterHistory(next, isInView(state, key), loadsBacklog(state, key)));
   });
 }
 

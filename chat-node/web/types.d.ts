@@ -201,6 +201,7 @@ export interface Buffer {
   moreUnread: boolean;
   summary: Summary | null;
   mentionIds: string[];
+  unreadWhenOpened: number;
   missesAfter: number | null;
   readUpTo: number | null;
   toldUpTo: number;

@@ -138,6 +138,20 @@ export class HistoryLoader {
     else this.#openExcerpt(msgid, `msgid=${msgid}`, showInContext);
   }
 
+  /** Jumps to the first message after the “New” divider of the active conversation. */
+  async jumpToFirstNew() {
+    const { state, askAsync, note } = this.#session;
+    const { buffers, active } = state();
+    const { name = '', marker = null } = buffers.get(active) ?? {};
+    if (marker === null) return;
+    const params = ['AFTER', name, `timestamp=${new Date(marker).toISOString()}`, '1'];
+    const { refusal, batch } = await askAsync({ command: 'CHATHISTORY', params });
+    if (state().active !== active) return;
+    const first = batch?.messages.find(({ command }) => command !== 'TAGMSG' && command !== 'REDACT');
+    if (first) this.jumpTo(first.tags.msgid);
+    else note('error', refusal?.text ?? MESSAGE_GONE);
+  }
+
   /** @param {'BEFORE' | 'AFTER'} direction */
   extendExcerpt(direction) {
     const { excerpt } = this.#session.state();

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 
 import { Handshake } from '../handshake.js';
 import { formatLine, parseLine } from '../irc.js';
-import { unreadLabel } from '../unread/unread.js';
+import { dividerTime, unreadLabel } from '../unread/unread.js';
 import { FakeChannel, line, redacted, said, timeOf } from './fake-channel.js';
 import { FakePage, NEWER_CAPS } from './fake-page.js';
 
@@ -84,6 +84,19 @@ test('opening a channel fills the hole between yesterday and a page of new messa
   page.serveHistory(many(1, 69));
   assert.equal(page.shownTexts.length, 69);
   assert.deepEqual([page.counts(), page.buffer('#c').marker], [[0, 0], msOf(1)]);
+});
+
+test('a long backlog opens with one page, and its first message is loaded on request', async () => {
+  const page = nextMorning(counted('#c', 3_000, '2999 0 0 complete'));
+  const history = many(1, 3_000);
+  page.chat.select('#c');
+  assert.deepEqual([page.serveHistory(history), dividerTime(page.buffer('#c'), null)], [1, null]);
+  const jump = page.chat.history.jumpToFirstNew();
+  page.serveHistory(history);
+  await jump;
+  page.serveHistory(history);
+  const { jump: target, excerpt } = page.chat.state;
+  assert.deepEqual([target.msgid, dividerTime(page.buffer('#c'), excerpt)], ['0.0-2', msOf(1)]);
 });
 
 test('a tab that slept loads a missed mention for its notification, and no more', () => {

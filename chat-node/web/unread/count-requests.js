@@ -20,7 +20,7 @@ const PARTIAL_DELAY_MS = 1_200;
 /** Minimum delay after a failure. A random delay of up to the same time is added. */
 const RETRY_DELAY_MS = 5_000;
 /** The conversations of a request share the server's budget, so partial counts are repeated in smaller groups. */
-const GROUP_DIVISOR = 8;
+const GROUP_DIVISOR = 4;
 
 export class CountRequests {
   #session;

@@ -2,6 +2,7 @@
 
 import { setText } from '../dom.js';
 import { byId } from '../elements.js';
+import { dividerTime } from './unread.js';
 
 /** @import { State } from '../types.js' */
 
@@ -14,19 +15,22 @@ export class LogPointers {
   /** @type {Set<string>} The mentions that have been on the screen since the conversation was opened. */
   #seen = new Set();
   #hasSeenDivider = false;
+  /** Whether the new messages start before the loaded ones. */
+  #isDividerUnloaded = false;
 
-  /** @param {(msgid: string) => void} jumpTo */
-  constructor(jumpTo) {
+  /** @param {{ jumpTo(msgid: string): void, jumpToFirstNew(): void }} history */
+  constructor(history) {
     this.#log.addEventListener('scroll', () => this.#draw(), { passive: true });
     byId('to-mention').addEventListener('click', () => {
       const [msgid] = this.#unseen();
       // The message may have been deleted, so that it never comes into view.
       this.#seen.add(msgid);
-      jumpTo(msgid);
+      history.jumpTo(msgid);
       this.#draw();
     });
     byId('to-new').addEventListener('click', () => {
-      this.#log.querySelector('.marker')?.scrollIntoView({ block: 'center' });
+      if (this.#isDividerUnloaded) history.jumpToFirstNew();
+      else this.#log.querySelector('.marker')?.scrollIntoView({ block: 'center' });
       this.#log.focus({ preventScroll: true });
     });
   }
@@ -35,12 +39,13 @@ export class LogPointers {
    * Must be called after the log has been drawn.
    * @param {State} state
    */
-  render({ buffers, active }) {
+  render({ buffers, active, excerpt }) {
     const buffer = buffers.get(active);
     if (buffer?.id !== this.#openId) this.#seen.clear();
     // The divider moves while unread history is loading.
     if (buffer?.id !== this.#openId || buffer?.catchingUp) this.#hasSeenDivider = false;
     this.#openId = buffer?.id;
+    this.#isDividerUnloaded = buffer !== undefined && buffer.marker !== null && dividerTime(buffer, excerpt) === null;
     this.#mentionIds = buffer?.mentionIds ?? [];
     this.#draw();
   }
@@ -59,7 +64,7 @@ export class LogPointers {
     const divider = this.#log.querySelector('.marker');
     this.#hasSeenDivider ||= this.#isOnScreen(divider);
     const isAbove = divider instanceof HTMLElement && divider.offsetTop < this.#log.scrollTop;
-    byId('to-new').hidden = !isAbove || this.#hasSeenDivider;
+    byId('to-new').hidden = !(isAbove || this.#isDividerUnloaded) || this.#hasSeenDivider;
   }
 
   /** @param {Element | null} row */

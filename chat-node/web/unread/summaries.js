@@ -4,7 +4,7 @@
 import { ensureBuffer, isInView, keyOf, withBuffer } from '../conversations.js';
 import { isChannel } from '../irc.js';
 import { isMsgid } from '../messages/message-links.js';
-import { recount, withReadMarker } from './unread.js';
+import { MAX_UNREAD_TO_OPEN_AT_DIVIDER, recount, withReadMarker } from './unread.js';
 
 /** @import { Buffer, Line, State, Summary } from '../types.js' */
 
@@ -16,6 +16,18 @@ export const UNREAD_CAPABILITY = 'chatroom.dev/unread';
  */
 export function hasServerCounts({ caps }) {
   return caps.has(UNREAD_CAPABILITY) && caps.has('labeled-response');
+}
+
+/**
+ * Returns whether a conversation's history is loaded back to its read marker. If the server counts unread messages, the
+ * conversation on the screen needs that only to open at the “New” divider.
+ * @param {State} state
+ * @param {string} key
+ */
+export function loadsBacklog(state, key) {
+  if (!hasServerCounts(state) || key !== state.active || !state.visible) return true;
+  const unread = state.buffers.get(key)?.unreadWhenOpened ?? 0;
+  return unread > 0 && unread <= MAX_UNREAD_TO_OPEN_AT_DIVIDER;
 }
 
 /**
@@ -44,7 +56,8 @@ export function readSummary({ params: [name = '', since, until, unread, addressi
 export function withSummaries(state, { entries, opensDirects }) {
   let next = state;
   for (const { name, summary, mentionIds } of entries) {
-    if (opensDirects && summary.unread > 0 && !isChannel(name, state.support)) next = ensureBuffer(next, name);
+    const mayBeUnread = summary.unread > 0 || summary.isPartial;
+    if (opensDirects && mayBeUnread && !isChannel(name, state.support)) next = ensureBuffer(next, name);
     const isShown = isInView(next, keyOf(name));
     next = withBuffer(next, keyOf(name), (/** @type {Buffer} */ buffer) => {
       const marked = withReadMarker(buffer, (summary.since ?? 0) > (buffer.readUpTo ?? 0) ? summary.since : null, isShown);

@@ -6,7 +6,7 @@ import { badgeLevel, canBeUnread, classify, highlights } from '../notifications/
 import { lastMessageTime } from '../read-markers.js';
 
 /** @import { MessageFacts, Version } from '../notifications/notification-rule.js' */
-/** @import { Buffer, Item, Shown } from '../types.js' */
+/** @import { Buffer, Excerpt, Item, Shown } from '../types.js' */
 
 /**
  * Maximum unread count. Loading history back to the read marker stops beyond this count, or at
@@ -14,6 +14,8 @@ import { lastMessageTime } from '../read-markers.js';
  */
 export const MAX_UNREAD = 999;
 const MAX_CATCH_UP_LINES = 2_000;
+/** A conversation with more unread messages opens at its latest message, because the divider is several pages back. */
+export const MAX_UNREAD_TO_OPEN_AT_DIVIDER = 200;
 /** Maximum number of loaded mentions to which the log points when a conversation is opened. */
 const MAX_MENTION_IDS = 20;
 
@@ -139,7 +141,8 @@ export function markOpened(buffer) {
   const marker = buffer.unread > 0 || buffer.catchingUp ? readTime(buffer) : buffer.marker;
   const mentions = buffer.mentions > 0 ? unreadMessages(buffer).filter(({ item }) => isHighlighted(item)) : [];
   const loadedIds = mentions.flatMap(({ item }) => item.msgid || []).slice(-MAX_MENTION_IDS);
-  return markRead({ ...buffer, marker, mentionIds: [...new Set([...buffer.mentionIds, ...loadedIds])] });
+  const mentionIds = [...new Set([...buffer.mentionIds, ...loadedIds])];
+  return markRead({ ...buffer, marker, mentionIds, unreadWhenOpened: buffer.unread });
 }
 
 /**
@@ -164,19 +167,34 @@ export function withReadMarker(buffer, time, isShown) {
  * more unread messages.
  * @param {Buffer} buffer
  * @param {boolean} isShown
+ * @param {boolean} mayContinue Whether further pages may be loaded.
  * @returns {Buffer}
  */
-export function afterHistory(buffer, isShown) {
+export function afterHistory(buffer, isShown, mayContinue) {
   if (isShown && !buffer.catchingUp) return markRead(buffer);
   const since = (isShown ? buffer.marker : null) ?? readTime(buffer);
   const unread = unreadMessages(buffer, since).length;
   const hasMore = mayHaveUnloadedUnread(buffer, since);
-  const catchingUp =
-    hasMore && unread <= MAX_UNREAD && latestContiguousHistory(buffer).lines.length < MAX_CATCH_UP_LINES;
+  const isWithinBounds = unread <= MAX_UNREAD && latestContiguousHistory(buffer).lines.length < MAX_CATCH_UP_LINES;
+  const catchingUp = hasMore && mayContinue && isWithinBounds;
   const shownMarker = catchingUp || unread > 0 ? since : null;
   const marker = isShown ? shownMarker : buffer.marker;
   const summary = hasMore ? buffer.summary : null;
   return recount({ ...buffer, catchingUp, marker, summary, moreUnread: hasMore && !catchingUp }, isShown);
+}
+
+/**
+ * Returns the time after which the log shows the “New” divider, or null if the first new message is not loaded.
+ * @param {Buffer} buffer
+ * @param {Excerpt | null} excerpt The older messages that the log shows instead of the latest ones.
+ */
+export function dividerTime(buffer, excerpt) {
+  const { marker, catchingUp } = buffer;
+  if (marker === null) return null;
+  const isLoaded = excerpt
+    ? !excerpt.hasOlder || excerpt.items[0]?.time <= marker
+    : catchingUp || !mayHaveUnloadedUnread(buffer, marker);
+  return isLoaded ? marker : null;
 }
 
 /**

@@ -57,6 +57,8 @@ export async function play(world) {
   await hasBadge(laptop, '#flooded', '999+');
   await becomes(laptop, 'the title', '(3) #hall – chat', () => document.title);
   await laptop.openConversation('#busy');
+  await laptop.sees('message 299');
+  await laptop.page.click('#to-new');
   await reads(laptop, '.marker + .mention .text', 'ada: the first of many');
   await isInView(laptop, '.marker');
   await world.picture(laptop, 'new');

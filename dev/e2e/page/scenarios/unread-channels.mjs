@@ -36,7 +36,7 @@ export async function play(world) {
 
   const phone = await signInTo(world, { width: 360, height: 740, phone: true });
   await reads(phone, '#menu-badge', '2');
-  await isInView(phone, '.row.message:last-child');
+  await isInView(phone, await rowOf(phone, 'alert 79'));
   await isInView(phone, '#to-new');
   await isInView(phone, '#to-mention');
   assert.deepEqual(await overflow(phone.page, 360), []);
@@ -56,13 +56,11 @@ export async function play(world) {
   await laptop.page.ask(() => document.getElementById('conversations').scrollTo(0, 0));
   await isPointedTo(laptop, 'below', `Go to ${STORM}, 1 for you`);
   await push(laptop, '#pointer-below');
-  await laptop.sees('alert 1299');
-  // A long backlog stays at its newest message while the earlier ones load.
-  await laptop.sees('alert 500');
   await isInView(laptop, await rowOf(laptop, 'alert 1299'));
   await world.picture(laptop, 'storm');
   await push(laptop, '#to-mention');
   await isInView(laptop, '.row.mention');
+  await reads(laptop, '.marker + .message .text', 'disk full, says `@ada`');
 
   await laptop.openConversation(CHANNELS[1]);
   await push(laptop, '#fold-channels');

@@ -300,6 +300,14 @@ function beginningText({ kind, name }) {
 }
 
 function emptyText(buffer, { status }) {
+  const isUnloaded = buffer.end === '' && (buffer.archive || (buffer.joined && buffer.catchingUp));
+  if (isUnloaded && buffer.kind !== 'server') {
+    const text =
+      status.phase === 'online'
+        ? 'The messages could not be loaded. Switch to another conversation and back to try again.'
+        : 'The messages will be loaded as soon as you are connected.';
+    return h('div', { class: 'empty' }, h('h2', {}, buffer.name), h('p', {}, text));
+  }
   if (buffer.archive) return h('div', { class: 'empty' }, h('h2', {}, buffer.name), h('p', {}, 'No messages are stored.'));
   const [title, text] = {
     server: ['No messages yet', 'Messages from the server appear here.'],

@@ -31,8 +31,8 @@ const EXIF_PREFIX = 'Exif\0\0';
 
 /** JPEG markers (ITU-T T.81, table B.1). */
 const [RST0, SOI, EOI, SOS, APP0, APP1, APP15, COM] = [0xd0, 0xd8, 0xd9, 0xda, 0xe0, 0xe1, 0xef, 0xfe];
-/** The application segments that determine a JPEG's colours. */
-const JPEG_DISPLAY_SEGMENTS = /^(JFIF\0|ICC_PROFILE\0|Adobe)/;
+/** The application segments that determine a JPEG's colours. `Adobe_Photoshop` is IPTC data instead. */
+const JPEG_DISPLAY_SEGMENTS = /^(JFIF\0|ICC_PROFILE\0|Adobe(?!_))/;
 const PNG_DISPLAY_CHUNKS = /IHDR|PLTE|IDAT|IEND|tRNS|gAMA|cHRM|sRGB|iCCP|sBIT|cICP|mDCV|cLLI|bKGD|pHYs|acTL|fcTL|fdAT/;
 const WEBP_DISPLAY_CHUNKS = /VP8[ LX]|ALPH|ICCP|ANIM|ANMF/;
 /** The flags in the first byte of a WebP's VP8X chunk (RFC 9649, section 2.7). */

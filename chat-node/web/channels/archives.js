@@ -18,6 +18,8 @@ export class Archives {
   #history;
   /** @type {object | undefined} The `archive` of the conversation whose details were last requested. */
   #described;
+  /** @type {symbol | undefined} The ID of the open archived channel, once it has been requested on this connection. */
+  #loadedId;
 
   /**
    * @param {Session} session
@@ -100,8 +102,24 @@ export class Archives {
     if (problem) note('error', problem);
   }
 
-  /** Requests the details of a channel that was archived while it was open. Called after every change of the state. */
-  async noteState() {
+  /** Must be called after every state change. */
+  noteState() {
+    this.#loadMissingHistory();
+    this.#loadMissingDetails();
+  }
+
+  /** Loads the open archived channel if it has no messages, for example because the connection was lost. */
+  #loadMissingHistory() {
+    const { buffers, active } = this.#session.state();
+    const buffer = buffers.get(active);
+    const previousId = this.#loadedId;
+    this.#loadedId = buffer?.archive && this.#session.isOnline() ? buffer.id : undefined;
+    if (!buffer || this.#loadedId === undefined || this.#loadedId === previousId) return;
+    if (buffer.end === '' && !buffer.items.some(({ msgid }) => msgid)) this.#history.loadLatest(active);
+  }
+
+  /** Requests the details of a channel that was archived while it was open. */
+  async #loadMissingDetails() {
     const { state, isOnline, dispatch } = this.#session;
     const buffer = state().buffers.get(state().active);
     if (!isOnline()) this.#described = undefined;

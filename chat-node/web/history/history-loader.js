@@ -4,10 +4,11 @@
 import { keyOf } from '../conversations.js';
 import { isChannel } from '../irc.js';
 import { historyLine } from '../labeled-requests.js';
+import { lineItem } from '../messages/message-items.js';
 import { isMsgid } from '../messages/message-links.js';
-import { findMessage } from '../messages/shown-items.js';
+import { findMessage, shownItems } from '../messages/shown-items.js';
 import { MAX_LOADED_ITEMS } from '../timeline.js';
-import { latestContiguousHistory, unreadMessages } from '../unread/unread.js';
+import { isCounted, latestContiguousHistory, unreadMessages } from '../unread/unread.js';
 import { visibleItems } from './excerpt.js';
 import { loadLaterChanges } from './later-changes.js';
 
@@ -140,15 +141,16 @@ export class HistoryLoader {
 
   /** Jumps to the first message after the “New” divider of the active conversation. */
   async jumpToFirstNew() {
-    const { state, askAsync, note } = this.#session;
+    const { state, askAsync, note, now } = this.#session;
     const { buffers, active } = state();
     const { name = '', marker = null } = buffers.get(active) ?? {};
     if (marker === null) return;
-    const params = ['AFTER', name, `timestamp=${new Date(marker).toISOString()}`, '1'];
+    const params = ['AFTER', name, `timestamp=${new Date(marker).toISOString()}`, String(EXCERPT_LINES)];
     const { refusal, batch } = await askAsync({ command: 'CHATHISTORY', params });
     if (state().active !== active) return;
-    const first = batch?.messages.find(({ command }) => command !== 'TAGMSG' && command !== 'REDACT');
-    if (first) this.jumpTo(first.tags.msgid);
+    const shown = shownItems((batch?.messages ?? []).map((message) => lineItem(state(), message, now())));
+    const first = shown.find(isCounted) ?? shown[0];
+    if (first?.msgid) this.jumpTo(first.msgid);
     else note('error', refusal?.text ?? MESSAGE_GONE);
   }
 

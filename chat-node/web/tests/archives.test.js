@@ -100,6 +100,18 @@ test('a search result opens its archived channel', async () => {
   assert.equal(page.buffer('#inc').topic, 'Database down');
 });
 
+test('an archived channel is loaded again if the connection was lost before its messages arrived', async () => {
+  const page = inChannels('#team');
+  page.chat.submit('/join #inc');
+  refuseJoin(page);
+  await describeArchive(page, 'read');
+  const historyRequests = () => page.sent('CHATHISTORY').filter(({ params }) => params[1] === '#inc');
+  assert.equal(historyRequests().length, 1);
+  page.reconnect();
+  page.welcome();
+  assert.equal(historyRequests().length, 1);
+});
+
 test('every member may set the topic of a channel that this page has created', () => {
   const page = inChannels('#team');
   page.chat.join(['#new', '#old']);

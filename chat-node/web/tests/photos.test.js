@@ -34,6 +34,8 @@ test('an image loses its location, and nothing that is displayed', async () => {
   assert.deepEqual(await shared(webp(0x1c, ['EXIF', exif(1)], ['XMP ', `${LOCATION}.`])), webp(0x10));
   const betweenScans = join(JPEG.subarray(0, -2), jpegSegment(0xe1, LOCATION), '\xff\xd9');
   assert.deepEqual(await shared(betweenScans), JPEG);
+  const withIptc = join('\xff\xd8', jpegSegment(0xed, `Adobe_Photoshop2.5:${LOCATION}`), JPEG.subarray(2));
+  assert.deepEqual(await shared(withIptc), JPEG);
 });
 
 test('an image keeps its orientation', async () => {

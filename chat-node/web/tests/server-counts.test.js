@@ -99,6 +99,32 @@ test('a long backlog opens with one page, and its first message is loaded on req
   assert.deepEqual([target.msgid, dividerTime(page.buffer('#c'), excerpt)], ['0.0-2', msOf(1)]);
 });
 
+test('the jump to the first new message skips an ignored user', async () => {
+  const page = nextMorning(counted('#c', 3_000, '2998 0 0 complete'));
+  const history = [...many(1, 1), said(2, 'eve', 'noise'), ...many(3, 2_998)];
+  page.prefer('SILENCE ~a:eve');
+  page.chat.select('#c');
+  page.serveHistory(history);
+  const jump = page.chat.history.jumpToFirstNew();
+  page.serveHistory(history);
+  await jump;
+  page.serveHistory(history);
+  assert.equal(page.chat.state.jump?.msgid, '0.0-3');
+  assert.ok(page.shownTexts.includes('text 3'));
+});
+
+test('the open conversation still points to its mention after a reconnect', () => {
+  const page = nextMorning(counted('#c', 3_000, '2999 1 0 complete 0.0-2'));
+  page.chat.select('#c');
+  page.serveHistory(many(1, 3_000));
+  page.reconnect();
+  page.welcome();
+  const request = findRequest(page);
+  page.deliver(':ann!u@h JOIN #c');
+  answerCounts(page, request, `UNREAD #c ${msOf(3_000)} ${msOf(3_000)} 0 0 0 complete`);
+  assert.deepEqual(page.buffer('#c').mentionIds, ['0.0-2']);
+});
+
 test('a tab that slept loads a missed mention for its notification, and no more', () => {
   const page = nextMorning(counted('#c', 900, '899 1 0 complete 0.0-800'));
   const requests = page.serveHistory([...many(1, 799), said(800, 'bob', 'ann: look'), ...many(801, 100)]);

@@ -152,7 +152,7 @@ export class CountRequests {
       if (!buffer?.summary) continue;
       const hasNewMessages = summary.unread > 0 && summary.until > (before.get(key)?.summary?.until ?? 0);
       const mayNotify = full?.notifies && buffer.mentions > 0 && buffer.level !== 'none';
-      // Its messages also tell under which account a direct conversation belongs.
+      // A direct conversation is always loaded, because its messages identify the peer's account.
       if (hasNewMessages && (mayNotify || buffer.kind === 'direct')) this.#loader.enqueue(key);
       if (summary.isPartial && entries.length > 1) this.#outdated.set(key, groupSize);
       else if (summary.isPartial && summary.unread <= MAX_UNREAD) this.#loader.enqueue(key, { replacesSummary: true });

@@ -64,7 +64,9 @@ export function withSummaries(state, { entries, opensDirects }) {
       // The page may have loaded all unread messages in the meantime.
       const isLoaded = !buffer.catchingUp && !buffer.moreUnread;
       const counted = recount({ ...marked, summary: isLoaded ? null : summary }, isShown);
-      return { ...counted, mentionIds: isShown || counted.unread > 0 ? mentionIds : [] };
+      // The open conversation is already marked as read, so a later count omits mentions that the user has not seen.
+      if (isShown) return { ...counted, mentionIds: [...new Set([...counted.mentionIds, ...mentionIds])] };
+      return { ...counted, mentionIds: counted.unread > 0 ? mentionIds : [] };
     });
   }
   return next;

@@ -1120,6 +1120,13 @@ spec:
                         maximum: 64.0
                         minimum: 1.0
                         type: integer
+                      registeredChannelsPerAccount:
+                        description: |-
+                          Maximum number of registered or kept channels that one account may be the founder of. Archived channels do
+                          not count. Defaults to 50. Set the same value on every node.
+                        maximum: 10000.0
+                        minimum: 1.0
+                        type: integer
                       topicLength:
                         default: 390
                         description: Maximum length of a topic in bytes (TOPICLEN).
@@ -2545,8 +2552,8 @@ spec:
                 properties:
                   allowedHosts:
                     description: |-
-                      Push services to allow in addition to those of the major browsers. An entry is a host name, `*.DOMAIN` or
-                      an IP address, optionally followed by `:PORT`. The default port is 443.
+                      Push services to allow in addition to those of the major browsers and Goguma. An entry is a host name,
+                      `*.DOMAIN` or an IP address, optionally followed by `:PORT`. The default port is 443.
                     items:
                       maxLength: 261
                       type: string
@@ -3188,11 +3195,11 @@ spec:
                   operator's revision is not listed, the CRD is outdated and that operator makes no
                   changes.
                 properties:
-                  r03d107d2:
+                  r23f452d1:
                     default: true
                     description: Always true.
                     type: boolean
-                  r23f452d1:
+                  r7f8c1d3c:
                     default: true
                     description: Always true.
                     type: boolean

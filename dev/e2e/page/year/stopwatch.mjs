@@ -43,7 +43,8 @@ function watchFrames(condition) {
   const deadline = Date.now() + 1_000;
   return new Promise((resolve) => {
     const check = () => {
-      if (condition()) setTimeout(() => resolve(Date.now()));
+      // This task runs right after the frame. A timer would also wait for all queued WebSocket messages.
+      if (condition()) resolve(window.scheduler.postTask(Date.now, { priority: 'user-blocking' }));
       else if (Date.now() > deadline) resolve(0);
       else requestAnimationFrame(check);
     };

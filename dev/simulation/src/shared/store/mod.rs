@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_entry::planted_bug;
 use chat_log::{
-    shared::store::{Extent, Snapshots, StoredEntry},
+    shared::{
+        lineage::next_lineage,
+        store::{Extent, Snapshots, StoredEntry},
+    },
     snapshot::{ChunkRef, NewSnapshot, Snapshot},
 };
 use chat_state::{
@@ -423,8 +426,8 @@ impl Store {
         if self.full {
             return Ok(None);
         }
-        let seconds = env.now().unix_ms.saturating_add_signed(self.clock_offset_ms) / 1_000;
-        let lineage = u32::try_from(seconds).unwrap_or(0).max(head.lineage + 1);
+        let now_ms = env.now().unix_ms.saturating_add_signed(self.clock_offset_ms);
+        let Lineage(lineage) = next_lineage(Lineage(head.lineage), now_ms);
         let entry =
             self.new_entry(shard, Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(lineage))]), env);
         self.apply_change(Change::Lineage { entry, process_id: self.process_id, lineage }, env, reference)?;

@@ -87,9 +87,11 @@ impl Probes {
         let probe = &mut self.clients[0];
         wait_until(&format!("the room has the change of the account {name}"), || {
             let is_done = if password.is_empty() {
+                probe.send(&format!("PROFILE {name}"));
+                let is_locked = probe.wait(" PROFILE ").contains(" locked ");
                 probe.send(&format!("WHOIS {name}"));
                 let answer = probe.read_until("the end of WHOIS", |line| line.contains(" 318 "));
-                !answer.iter().any(|line| line.contains(" 330 "))
+                is_locked && !answer.iter().any(|line| line.contains(" 330 "))
             } else {
                 // Use a new connection, because a client can sign in to only one account. It never registers,
                 // so it does not count as a user.

@@ -31,7 +31,7 @@ export class Archives {
   }
 
   /**
-   * Returns one page of the archived channels whose name or topic contains the words of `filter`, newest first.
+   * Returns one page of the archived channels whose name, topic or month matches the words of `filter`, newest first.
    * @param {string} filter
    * @param {number} offset The number of channels to skip.
    */

@@ -56,7 +56,7 @@ pub(crate) fn handle_archives(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 }
 
 /// Returns the archived channels that the user may read, most recently archived first. Each word of `filter` must occur
-/// in a channel's name or topic, in any letter case.
+/// in a channel's name or topic, in any letter case, or be the month or day of its archiving, as in `2026-04`.
 pub(super) fn find_archives<'a>(
     room: &'a RoomView,
     user: UserId,
@@ -71,9 +71,11 @@ pub(super) fn find_archives<'a>(
     };
     let words: Vec<String> = filter.split_whitespace().take(MAX_WORDS).map(str::to_lowercase).collect();
     if !words.is_empty() {
-        found.retain(|(channel, _)| {
+        found.retain(|(channel, archive)| {
             let text = format!("{} {}", channel.name, topic_of(channel)).to_lowercase();
-            words.iter().all(|word| text.contains(word))
+            let time = UnixMillis(archive.archived_at_ms).to_string();
+            let is_date = |word: &str| word.len() >= "YYYY-MM".len() && time.starts_with(word);
+            words.iter().all(|word| text.contains(word) || is_date(word))
         });
     }
     found.sort_unstable_by_key(|(channel, archive)| Reverse((archive.archived_at_ms, &channel.name)));

@@ -77,6 +77,8 @@ fn archived_channels_count_against_no_limit_and_stay_searchable() {
     let names: Vec<&str> =
         last_page.split(" ARCHIVE ").skip(1).filter_map(|rest| rest.split(' ').next()).collect();
     assert_eq!(names, (0..20).rev().map(|number| format!("#inc-{number}")).collect::<Vec<_>>());
+    assert!(send(&mut room, ben, "ARCHIVES 0 :2026-01 inc-77").contains(" ARCHIVE #inc-77 "));
+    assert!(!send(&mut room, ben, "ARCHIVES 0 :2026-04 inc-77").contains(" ARCHIVE #"));
 }
 
 #[test]

@@ -1,5 +1,5 @@
 # The built-in autoscaler against 48 HPAs, on nine public load curves and with three node start times.
-# docs/benchmarks.md has the commands and the results.
+# Run it with `chatctl experiment simulate dev/bench/public-loads/study.yaml`.
 #
 # The curves are from the Numenta Anomaly Benchmark (https://github.com/numenta/NAB, commit ea702d7), which must be
 # cloned into this directory. It has the MIT licence, © 2014–2024 Numenta Inc. The taxi curve is data of the NYC Taxi

@@ -5,6 +5,7 @@ import { FILE_HOST, MAX_FILE_SIZE } from '../irc.js';
 import { isService } from '../services.js';
 import { cleanFileName, formatSize } from './file-labels.js';
 import { MAX_FILES_PER_MESSAGE } from './file-links.js';
+import { MAX_IMAGE_BYTES } from './photos.js';
 
 /** @import { Outgoing, State } from '../types.js' */
 /**
@@ -54,6 +55,7 @@ const MAX_CONCURRENT_UPLOADS = 3;
 const MAX_UNSHARED_AGE_MS = 3 * 3_600_000;
 const UNQUEUED_NOTE = 'The message has changed, so it was not sent. Send it when you are ready.';
 const NO_COPY = 'This browser cannot remove the location from this image. Send the original, or attach it as a JPEG.';
+const TOO_LARGE_TO_COPY = `This image is too large to remove its location: the limit is ${formatSize(MAX_IMAGE_BYTES)}. Attach a smaller copy.`;
 /** The media types of files that may be images. A browser knows no type for many formats of cameras. */
 const POSSIBLE_IMAGE_TYPE = /^(image\/|application\/octet-stream$|$)/;
 
@@ -249,7 +251,9 @@ export class Attachments {
    * @param {File | null} file Null if an image has no copy.
    */
   #setFile(attachment, file) {
-    const problem = file ? this.checkSize(file) : NO_COPY;
+    const isTooLargeToCopy = (attachment.image?.original.size ?? 0) > MAX_IMAGE_BYTES;
+    const whyNoCopy = isTooLargeToCopy ? TOO_LARGE_TO_COPY : NO_COPY;
+    const problem = file ? this.checkSize(file) : whyNoCopy;
     if (file) Object.assign(attachment, { name: cleanFileName(file.name), bytes: file.size });
     Object.assign(attachment, { url: undefined, problem, status: problem ? 'failed' : 'waiting' });
     attachment.file = file && !problem ? file : undefined;

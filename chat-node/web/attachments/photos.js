@@ -9,6 +9,8 @@ import { isScreenshot } from './screenshots.js';
 
 /** @import { Format, StrippedImage } from './image-metadata.js' */
 
+/** Maximum size of an image that is read into memory. It fits a 200-megapixel JPEG and a phone's raw photo. */
+export const MAX_IMAGE_BYTES = 100 * 1024 ** 2;
 /** The shorter side of a scaled photo. Limiting the longer side instead would ruin panoramas. */
 const MAX_SHORT_SIDE_PX = 1_200;
 const JPEG_QUALITY = 0.8;
@@ -35,7 +37,7 @@ async function makeCopy(file) {
   // A file that cannot be read cannot be uploaded either, and the upload reports that.
   const format = await readBytes(file.slice(0, SIGNATURE_BYTES)).then(detectFormat, () => undefined);
   if (!format) return file;
-  if (format === 'sequence') return null;
+  if (format === 'sequence' || file.size > MAX_IMAGE_BYTES) return null;
   const stripped = format === 'other' ? null : stripMetadata(await readBytes(file), format);
   const parts = /** @type {BlobPart[]} */ (stripped?.parts);
   const lossless = stripped && (stripped.hadMetadata ? new File(parts, file.name, { type: file.type }) : file);

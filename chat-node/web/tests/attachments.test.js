@@ -189,3 +189,9 @@ test('the text around a long paste remains as its comment', () => {
   assert.deepEqual(split('log: one\ntwo', 'one\r\n\x1b[31mtwo'), { content: 'one\ntwo', comment: 'log:' });
   assert.deepEqual(split('log: one\nedited', 'one\ntwo'), { content: 'log: one\nedited', comment: '' });
 });
+
+test('an image that is too large to process says so', async () => {
+  const page = new Fixture({ ...photo(null), size: 2 ** 31 });
+  await setImmediate();
+  assert.match(page.attachments.current[0].problem, /too large to remove its location/);
+});

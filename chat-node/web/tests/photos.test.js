@@ -76,6 +76,12 @@ test('an image whose location cannot be removed has no copy', async () => {
   }
 });
 
+test('a huge image is not read', async () => {
+  const file = new File([JPEG], 'a');
+  Object.defineProperty(file, 'size', { value: 2 ** 31 });
+  assert.equal(await copyForSharing(file), null);
+});
+
 test('a screenshot is recognized in any format', () => {
   const flat = new Uint8ClampedArray(4_000);
   const shaded = flat.map((_, at) => at / 16);

@@ -1,5 +1,6 @@
 // User actions on a message in the active conversation: react, correct and delete.
 
+import { AUDITORIUM_MODE } from '../channels/on-demand-members.js';
 import { hasPasswordLine, PASSWORD_IN_TEXT, tidyText } from '../commands.js';
 import { byteLength, fold } from '../irc.js';
 import { hasRank } from '../members.js';
@@ -36,7 +37,7 @@ export class MessageActions {
   allowed(item) {
     const { caps, nick, support, isOperator } = this.#session.state();
     const { kind, joined, members, archive } = this.#buffer;
-    const isRecord = isMessage(item) || isTopicChange(item);
+    const isRecord = isMessage(item) || isStoredTopicChange(item, support);
     const isStored = isRecord && Boolean(item.msgid) && !item.to && (joined || Boolean(archive)) && kind !== 'server';
     const redacts = isStored && caps.has('draft/message-redaction');
     const member = members.get(fold(nick));
@@ -122,4 +123,16 @@ export class MessageActions {
     const { buffers, active } = this.#session.state();
     return /** @type {Buffer} */ (buffers.get(active));
   }
+}
+
+/**
+ * Returns whether an item is a topic change that history stores. A topic from the room's settings has the server as
+ * its source, and is never stored.
+ * @param {Shown} item
+ * @param {Record<string, string>} support
+ */
+function isStoredTopicChange(item, support) {
+  // No ISUPPORT token announces topic history, but it has the same feature level as auditoriums.
+  const storesTopics = Boolean(support.CHANMODES?.includes(AUDITORIUM_MODE));
+  return isTopicChange(item) && storesTopics && Boolean(item.source?.includes('!'));
 }

@@ -225,3 +225,14 @@ test('a reaction that history moves next to its message is put back in chronolog
   const msgids = page.buffer('#c').items.flatMap(({ msgid }) => msgid || []);
   assert.deepEqual(msgids, ['0.0-1', '0.0-2', '0.0-3']);
 });
+
+test('a topic change can be deleted only if history stores it', () => {
+  const page = new FakeChannel();
+  const mayDeleteLast = () => page.chat.messages.allowed(page.buffer('#c').items.at(-1)).delete;
+  page.deliver(':s MODE #c +o ann', line(1, 'ann', 'TOPIC #c :mine'));
+  assert.equal(mayDeleteLast(), false);
+  page.deliver(':s 005 ann CHANMODES=beI,k,fl,CHMRimnstu :are supported', line(2, 'ann', 'TOPIC #c :mine'));
+  assert.equal(mayDeleteLast(), true);
+  page.deliver('@msgid=0.0-3 :chat.local TOPIC #c :from the settings');
+  assert.equal(mayDeleteLast(), false);
+});

@@ -754,9 +754,7 @@ export class ChatClient {
     }
     if (request.history && (error || message.command === 'ACK')) {
       this.#requests.take(label);
-      if (request.history.outdated) return;
-      this.#dispatch({ type: 'historyRejected', key: request.history.key, final: !error?.temporary });
-      return;
+      return this.history.takeRejection(request.history, error);
     }
     if (error && this.#sender.takeError(message, ownId, error)) return;
     if (error && this.#channels.noteError(error)) this.#dispatch({ type: 'joinCancelled', key: keyOf(error.subject) });

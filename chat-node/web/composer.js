@@ -143,6 +143,7 @@ export class Composer {
     const label = buffer.kind === 'server' ? 'Type a command, for example /help' : `Message ${buffer.name}`;
     setText(document.getElementById('say-label'), label);
     if (this.#field.placeholder !== label) this.#field.placeholder = label;
+    this.#field.readOnly = Boolean(buffer.archive);
   }
 
   /** Whether a reload would lose input: a file that is not uploaded, or a draft that `#saveDrafts` omits. */
@@ -278,6 +279,7 @@ export class Composer {
   }
 
   #handleKey(event) {
+    if (this.#field.readOnly) return;
     const sends = this.#enter.sends(event);
     if (isComposing(event) || (!sends && (event.ctrlKey || event.metaKey || event.altKey))) return;
     const isEmpty = this.#field.value === '';

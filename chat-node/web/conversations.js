@@ -29,11 +29,12 @@ export const SERVER = '*';
  * - `level`: the notification level with which `mentions`, the unread messages for the user, were counted.
  * - `readUpTo`: the time up to which the user has read it on any device, or null if unknown.
  * - `toldUpTo`: the server's read marker, or 0.
+ * - `heldMarker`: the read marker to report while the unread mentions are unknown, or null. See `held-marker.js`.
  * - `countsFrom`: stands in for an unknown `readUpTo`: the time before the user's join, or before the first message.
  * - `catchingUp`: history may have unread messages that are still to be loaded.
  * - `moreUnread`: it has more of them than the page loads.
  * - `summary`: the server's count of the unread messages, while they are not all loaded.
- * - `mentionIds`: the msgids of the latest unread messages that address the user. They stay while it is open.
+ * - `mentionIds`: the msgids of the latest unread messages that address the user. While it is open, each stays until seen.
  * - `unreadWhenOpened`: the unread count at the time when it last came into view.
  * - `missesAfter`: the time after which messages may be missing, until the history is reloaded after a disconnect.
  * - `marker`: the time after which the “New” divider stands, or null.
@@ -65,6 +66,7 @@ export function newBuffer(name, kind) {
     missesAfter: null,
     readUpTo: null,
     toldUpTo: 0,
+    heldMarker: null,
     countsFrom: null,
     catchingUp: kind !== 'server',
     marker: null,

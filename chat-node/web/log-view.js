@@ -304,7 +304,7 @@ function emptyText(buffer, { status }) {
   if (isUnloaded && buffer.kind !== 'server') {
     const text =
       status.phase === 'online'
-        ? 'The messages could not be loaded. Switch to another conversation and back to try again.'
+        ? 'The messages could not be loaded. Trying again…'
         : 'The messages will be loaded as soon as you are connected.';
     return h('div', { class: 'empty' }, h('h2', {}, buffer.name), h('p', {}, text));
   }

@@ -157,7 +157,7 @@ const actions = {
 const view = new View(chat, actions, findStorage('localStorage'));
 const people = new PeopleView(chat, actions);
 const log = new LogView(chat, actions);
-const logPointers = new LogPointers(chat.history);
+const logPointers = new LogPointers(chat.session, chat.history);
 
 function navigate(callback) {
   drawers.close();

@@ -2,6 +2,7 @@
 // Pure functions.
 
 import { keyOf } from './conversations.js';
+import { atHeldMarker, holdMarker } from './unread/held-marker.js';
 import { readTime, recount } from './unread/unread.js';
 
 /** @import { Buffer, Item, State } from './types.js' */
@@ -13,7 +14,8 @@ const MAX_INVITATIONS_PER_CONVERSATION = 10;
  * objects, because `__proto__` is a valid nick.
  * @param {State} state
  */
-export function remembered({ account, away, isOperator, multiline, preferences, buffers, channelKeys }) {
+export function remembered({ account, away, isOperator, multiline, preferences, buffers, active, channelKeys }) {
+  const open = buffers.get(active);
   const conversations = [...buffers].filter(([, buffer]) => buffer.kind !== 'server');
   // Invitations without a msgid must be stored here: history contains only those sent while the user was
   // offline.
@@ -28,7 +30,10 @@ export function remembered({ account, away, isOperator, multiline, preferences, 
     isOperator,
     multiline,
     preferences,
-    readTimes: conversations.map(([key, buffer]) => /** @type {const} */ ([key, readTime(buffer)])),
+    readTimes: conversations.map(([key, buffer]) => /** @type {const} */ ([key, readTime(atHeldMarker(buffer))])),
+    // The open conversation is marked as read, so the server does not report its mentions again.
+    unseenMentions: [/** @type {const} */ ([active, open?.mentionIds ?? []])],
+    openArchive: open?.archive ? open.name : '',
     invitations: directs.map(([key, buffer]) => /** @type {const} */ ([key, invitationsIn(buffer)])),
     channelInfo: conversations.flatMap(([key, { info }]) => (info ? [/** @type {const} */ ([key, info])] : [])),
     channelKeys: [...channelKeys].filter(([key]) => buffers.has(key)),
@@ -42,12 +47,16 @@ export function remembered({ account, away, isOperator, multiline, preferences, 
  */
 export function withRemembered(state, { account = '', isOperator = false, multiline = null, ...record }) {
   const times = new Map(record.readTimes);
+  const unseenMentions = new Map(record.unseenMentions);
   const invitations = new Map(record.invitations);
   const channelInfo = new Map(record.channelInfo);
   const buffers = [...state.buffers].map(([key, buffer]) => {
     const items = (invitations.get(key) ?? []).map((item, at) => ({ ...item, key: `invitation:${at}`, live: false }));
-    const restored = { ...buffer, items, info: channelInfo.get(key), readUpTo: times.get(key) ?? null };
-    return /** @type {const} */ ([key, recount(restored, false)]);
+    const mentionIds = unseenMentions.get(key) ?? [];
+    const restored = { ...buffer, items, mentionIds, info: channelInfo.get(key), readUpTo: times.get(key) ?? null };
+    // A resume replays the missed messages, which would advance the open conversation's marker past their mentions.
+    const held = buffer.kind === 'server' ? restored : holdMarker(restored);
+    return /** @type {const} */ ([key, recount(held, false)]);
   });
   return {
     ...state,

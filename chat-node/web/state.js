@@ -21,7 +21,8 @@ import { withReplyTarget } from './unread/reply-lookup.js';
 import { loadsBacklog, withSummaries } from './unread/summaries.js';
 import { withoutRedacted } from './messages/shown-items.js';
 import { gapItem, mergeHistory, replaceItem } from './timeline.js';
-import { afterHistory } from './unread/unread.js';
+import { releaseMarker } from './unread/held-marker.js';
+import { afterHistory, markLeft, releaseMarkerIfLoaded } from './unread/unread.js';
 
 export function initialState() {
   return {
@@ -99,6 +100,13 @@ function applyEvent(state, event) {
       return withSummaries(state, event);
     case 'summaryDropped':
       return withBuffer(state, event.key, (buffer) => ({ ...buffer, summary: null }));
+    case 'countAbandoned':
+      return withBuffer(state, event.key, releaseMarker);
+    case 'mentionsSeen':
+      return withBuffer(state, state.active, (buffer) => ({
+        ...buffer,
+        mentionIds: buffer.mentionIds.filter((msgid) => !event.msgids.includes(msgid)),
+      }));
     case 'erased':
       return withoutErased(state, event.key);
     case 'historyRejected':
@@ -198,10 +206,11 @@ function withoutChannels(state, { keys, unsent, now }) {
 }
 
 /** Restores the conversations and messages that were saved before a reload. */
-function restore(state, { nick, support, channels, directs, active, outbox, ...record }) {
+function restore(state, { nick, support, channels, directs, active, outbox, openArchive, ...record }) {
   let next = { ...state, nick, support: support ?? state.support };
   for (const name of [...channels, ...directs]) next = ensureBuffer(next, name);
   for (const name of channels) next = withBuffer(next, keyOf(name), (buffer) => ({ ...buffer, joined: true }));
+  if (openArchive) next = withArchive(ensureBuffer(next, openArchive), { name: openArchive });
   next = withRemembered(next, record);
   for (const entry of outbox) next = withOutgoing(next, entry);
   return next.buffers.has(active) ? select(next, active) : next;
@@ -228,7 +237,7 @@ function withHistory(state, { key, messages, mode, gap = '', now }) {
     const isEnd = gap === '' && (mode === 'before' ? items === buffer.items : messages.length === 0);
     const missesAfter = mode === 'latest' ? null : buffer.missesAfter;
     const next = { ...buffer, items, missesAfter, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
-    return withoutOutdated(afterHistory(next, isInView(state, key), loadsBacklog(state, key)));
+    return withoutOutdated(afterHistory(releaseMarkerIfLoaded(next), isInView(state, key), loadsBacklog(state, key)));
   });
 }
 
@@ -275,12 +284,8 @@ function withAccountName(state, { key, account }) {
 
 function select(state, key, isScrolledBack = false) {
   if (!state.buffers.has(key) || key === state.active) return state;
-  const left = withBuffer(state, state.active, markSeen);
+  const left = withBuffer(state, state.active, markLeft);
   return { ...withoutExcerpt(left), active: key, isScrolledBack };
-}
-
-function markSeen(buffer) {
-  return { ...buffer, marker: null, mentionIds: buffer.mentions > 0 ? buffer.mentionIds : [] };
 }
 
 function close(state, key) {

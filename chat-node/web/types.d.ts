@@ -205,6 +205,7 @@ export interface Buffer {
   missesAfter: number | null;
   readUpTo: number | null;
   toldUpTo: number;
+  heldMarker: { readUpTo: number | null } | null;
   countsFrom: number | null;
   catchingUp: boolean;
   marker: number | null;

@@ -19,6 +19,7 @@ export function withArchive(state, { name, details }) {
     joined: false,
     pendingJoin: false,
     catchingUp: false,
+    heldMarker: null,
     typing: [],
     archive: { details },
   }));

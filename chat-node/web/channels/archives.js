@@ -82,10 +82,13 @@ export class Archives {
    * @param {Line} line
    */
   noteArchived({ params: [, , name = '', text = ''] }) {
-    const { state, dispatch, note, now } = this.#session;
-    const hasUnreadMention = state().active !== keyOf(name) && Boolean(state().buffers.get(keyOf(name))?.mentions);
+    const { state, dispatch, note, now, store } = this.#session;
+    const isInBackground = state().active !== keyOf(name);
+    const hasUnreadMention = isInBackground && Boolean(state().buffers.get(keyOf(name))?.mentions);
+    const hasDraft = isInBackground && new Map(store.record.drafts?.texts).has(keyOf(name));
     dispatch({ type: 'archived', name });
     if (hasUnreadMention) note('info', `${name} was archived with unread messages for you. To read them, type /join ${name}`);
+    if (hasDraft) note('info', `${name} was archived with your unsent draft. To copy it, type /join ${name}`);
     dispatch({ type: 'note', key: SERVER, kind: 'info', text, now: now() });
   }
 
@@ -110,24 +113,28 @@ export class Archives {
 
   /** Loads the open archived channel if it has no messages, for example because the connection was lost. */
   #loadMissingHistory() {
-    const { buffers, active } = this.#session.state();
+    const { buffers, active, caps } = this.#session.state();
     const buffer = buffers.get(active);
     const previousId = this.#loadedId;
-    this.#loadedId = buffer?.archive && this.#session.isOnline() ? buffer.id : undefined;
+    // After a reload, the page is online before the state has the server's capabilities.
+    this.#loadedId = buffer?.archive && this.#session.isOnline() && caps.size > 0 ? buffer.id : undefined;
     if (!buffer || this.#loadedId === undefined || this.#loadedId === previousId) return;
     if (buffer.end === '' && !buffer.items.some(({ msgid }) => msgid)) this.#history.loadLatest(active);
   }
 
-  /** Requests the details of a channel that was archived while it was open. */
+  /** Requests the details of a channel that was archived while it was open, or that was open before a reload. */
   async #loadMissingDetails() {
     const { state, isOnline, dispatch } = this.#session;
     const buffer = state().buffers.get(state().active);
     if (!isOnline()) this.#described = undefined;
     if (!buffer?.archive || buffer.archive.details || buffer.archive === this.#described || !isOnline()) return;
     this.#described = buffer.archive;
-    const [details] = (await this.#request([buffer.name])).channels;
-    const isUnchanged = state().buffers.get(keyOf(buffer.name))?.archive === buffer.archive;
-    if (details && isUnchanged) dispatch({ type: 'archived', name: buffer.name, details });
+    const { channels, problem } = await this.#request([buffer.name]);
+    const current = state().buffers.get(keyOf(buffer.name));
+    if (problem !== '' || current?.archive !== buffer.archive) return;
+    if (channels.length > 0) return dispatch({ type: 'archived', name: buffer.name, details: channels[0] });
+    // The channel was deleted or reopened while the page was closed.
+    if (current.items.length === 0 && !current.pendingJoin) dispatch({ type: 'closed', key: keyOf(buffer.name) });
   }
 
   /**

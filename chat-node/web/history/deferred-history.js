@@ -2,6 +2,7 @@
 // arrive in the meantime would otherwise seem to follow the earlier ones without a gap. Pure functions.
 
 import { gapItem } from '../timeline.js';
+import { holdMarker } from '../unread/held-marker.js';
 
 /** @import { Buffer, Item } from '../types.js' */
 
@@ -11,7 +12,7 @@ import { gapItem } from '../timeline.js';
  * @returns {Buffer}
  */
 export function withHistoryDeferred(buffer) {
-  const deferred = { ...buffer, catchingUp: true, end: buffer.end === 'none' ? '' : buffer.end };
+  const deferred = { ...holdMarker(buffer), catchingUp: true, end: buffer.end === 'none' ? '' : buffer.end };
   const last = buffer.items.findLast(({ msgid, kind }) => msgid || kind === 'gap');
   const hasReportedGap = buffer.items.some(({ kind, oldest, final }) => kind === 'gap' && oldest && !final);
   const { missesAfter } = buffer;

@@ -8,6 +8,7 @@ import { lineItem } from '../messages/message-items.js';
 import { isMsgid } from '../messages/message-links.js';
 import { findMessage, shownItems } from '../messages/shown-items.js';
 import { MAX_LOADED_ITEMS } from '../timeline.js';
+import { hasServerCounts } from '../unread/summaries.js';
 import { isCounted, latestContiguousHistory, unreadMessages } from '../unread/unread.js';
 import { visibleItems } from './excerpt.js';
 import { loadLaterChanges } from './later-changes.js';
@@ -20,6 +21,8 @@ const CATCH_UP_LINES = 200;
 const EXCERPT_LINES = 50;
 /** Time for the server to store an invitation after delivering it. */
 const INVITATION_DELAY_MS = 1_000;
+/** Minimum delay after a temporary failure. A random delay of up to the same time is added. */
+const RETRY_DELAY_MS = 3_000;
 const MESSAGE_GONE = 'That message is not available. It was deleted, or is no longer stored.';
 const HISTORY_UNREADABLE =
   'That message is not available. It is no longer stored, or the server cannot read its history at the moment.';
@@ -29,6 +32,8 @@ export class HistoryLoader {
   #reads;
   /** @type {Set<string>} Keys of conversations opened only because they may have unread messages. */
   #tentativelyOpened = new Set();
+  /** @type {Set<string>} Keys of the conversations for which a retry is scheduled. */
+  #awaitingRetry = new Set();
 
   /**
    * @param {Session} session
@@ -118,6 +123,26 @@ export class HistoryLoader {
     } else if (this.#tentativelyOpened.delete(key) && buffer?.unread === 0 && key !== state().active) {
       dispatch({ type: 'closed', key });
     }
+  }
+
+  /**
+   * Handles a rejected request. After a temporary failure, the latest messages are requested again if they are missing.
+   * @param {Request} request
+   * @param {Refusal | null} refusal
+   */
+  takeRejection({ key, outdated }, refusal) {
+    const { state, dispatch, setTimeout, random } = this.#session;
+    if (outdated) return;
+    dispatch({ type: 'historyRejected', key, final: !refusal?.temporary });
+    if (!refusal?.temporary || this.#awaitingRetry.has(key)) return;
+    this.#awaitingRetry.add(key);
+    const retry = () => {
+      this.#awaitingRetry.delete(key);
+      const buffer = state().buffers.get(key);
+      const loadsWhenOpened = hasServerCounts(state()) && key !== state().active && !buffer?.reloading;
+      if (buffer && lacksLatest(buffer) && !loadsWhenOpened) this.loadLatest(key);
+    };
+    setTimeout(retry, RETRY_DELAY_MS * (1 + random()));
   }
 
   /**
@@ -261,6 +286,11 @@ export class HistoryLoader {
     request(historyLine(buffer.name, reference, support, lines), key, { history: { key, mode, gap } });
     dispatch({ type: 'historyRequested', key, mode });
   }
+}
+
+/** @param {Buffer} buffer */
+function lacksLatest({ catchingUp, reloading, archive, items }) {
+  return catchingUp || reloading || (archive !== undefined && !items.some(({ msgid }) => msgid));
 }
 
 /**

@@ -55,6 +55,37 @@ test('an unread mention in a channel that is archived is pointed out', () => {
   assert.match(page.texts('#team').at(-1), /#inc was archived with unread messages for you/);
 });
 
+test('a draft in a channel that is archived is pointed out', () => {
+  const page = inChannels('#team', '#inc');
+  page.chat.drafts = { texts: [['#inc', 'half a report']] };
+  page.deliver(...ARCHIVED);
+  assert.match(page.texts('#team').at(-1), /#inc was archived with your unsent draft.*\/join #inc/);
+});
+
+/** Returns the page after a reload while the archived channel `#inc` was open. */
+function reloadedInArchive() {
+  const before = inChannels('#inc', '#team');
+  before.deliver(...ARCHIVED);
+  const page = new FakePage(before.closeTab());
+  page.moreCaps = NEWER_CAPS;
+  page.chat.resumeSession();
+  page.welcome('#team');
+  page.deliver(':ann!a@h JOIN #team');
+  return page;
+}
+
+test('a reload returns to the open archived channel', () => {
+  const page = reloadedInArchive();
+  assert.equal(page.chat.state.active, '#inc');
+  assert.ok(page.sent('CHATHISTORY').some(({ params }) => params[1] === '#inc'));
+});
+
+test('a reload does not return to an archived channel that has been deleted', async () => {
+  const page = reloadedInArchive();
+  await describeArchive(page);
+  assert.equal(page.buffer('#inc'), undefined);
+});
+
 test('an unsent message keeps its archived channel in the list', () => {
   const page = inChannels('#inc', '#team');
   page.chat.submit('one more thing');

@@ -68,6 +68,12 @@ export class FakePage {
     this.server.advance(5_000);
   }
 
+  /** Saves the tab's record as closing the tab does. Returns the browser's storage, for the next tab. */
+  closeTab() {
+    this.store.saveIfChanged();
+    return this.device;
+  }
+
   deliver(...lines) {
     this.server.socket.deliver(...lines);
   }

@@ -4,6 +4,7 @@
 import { SERVER, keyOf } from '../conversations.js';
 import { byteLength } from '../irc.js';
 import { joinParameters } from '../labeled-requests.js';
+import { atHeldMarker } from './held-marker.js';
 import { hasServerCounts, isSummaryOutdated, readSummary } from './summaries.js';
 import { MAX_UNREAD, readTime } from './unread.js';
 
@@ -21,6 +22,8 @@ const PARTIAL_DELAY_MS = 1_200;
 const RETRY_DELAY_MS = 5_000;
 /** The conversations of a request share the server's budget, so partial counts are repeated in smaller groups. */
 const GROUP_DIVISOR = 4;
+/** After this many failures in a row, the open conversation's read marker is no longer held back. */
+const MAX_FAILURES_WITH_HELD_MARKER = 4;
 
 export class CountRequests {
   #session;
@@ -30,6 +33,7 @@ export class CountRequests {
   /** @type {Map<string, number>} The conversations to count again, each with the maximum size of its request. */
   #outdated = new Map();
   #isInFlight = false;
+  #consecutiveFailures = 0;
   /** @type {unknown} */
   #timer = null;
   #silenced = '';
@@ -73,7 +77,9 @@ export class CountRequests {
 
   /** Schedules a request if one is needed. Must be called after every state change. */
   noteState() {
-    const { buffers, preferences } = this.#session.state();
+    const { buffers, preferences, active } = this.#session.state();
+    // During a rollout, the page may have moved to a server that cannot count.
+    if (this.#session.isOnline() && !this.#canRequest()) this.#abandon(active);
     if (String(preferences.silenced) !== this.#silenced) {
       this.#silenced = String(preferences.silenced);
       for (const [key, { summary }] of buffers) if (summary) this.#outdated.set(key, Infinity);
@@ -91,9 +97,18 @@ export class CountRequests {
     const { buffers, active } = this.#session.state();
     const isWanted = (/** @type {string} */ key, /** @type {Buffer} */ buffer) => {
       if (buffer.summary) return this.#outdated.has(key) || isSummaryOutdated(buffer);
-      return buffer.catchingUp && buffer.loading === '' && key !== active && !this.#loader.isQueued(key);
+      const lacksCount = buffer.heldMarker !== null || (buffer.catchingUp && key !== active);
+      return lacksCount && buffer.loading === '' && !this.#loader.isQueued(key);
     };
     return [...buffers].filter(([key, buffer]) => buffer.joined && isWanted(key, buffer)).map(([, buffer]) => buffer);
+  }
+
+  /**
+   * Releases a conversation's held read marker, although its count is incomplete.
+   * @param {string} key
+   */
+  #abandon(key) {
+    if (this.#session.state().buffers.get(key)?.heldMarker) this.#session.dispatch({ type: 'countAbandoned', key });
   }
 
   /** @param {number} delayMs */
@@ -110,17 +125,20 @@ export class CountRequests {
     const buffers = full ? all : this.#nextGroup();
     if (!full && buffers.length === 0) return;
     for (const { name } of buffers) this.#outdated.delete(keyOf(name));
-    const markers = encodeMarkers(buffers, this.#session.store.record.signedIn);
+    const markers = encodeMarkers(buffers.map(atHeldMarker), this.#session.store.record.signedIn);
     const params = full ? [] : [buffers.map(({ name }) => name).join(',')];
     const message = { command: 'UNREAD', params, ...(markers !== '' && { tags: { [READ_TAG]: markers } }) };
     this.#isInFlight = true;
     this.#session.collect(message, SERVER, 'UNREADEND', (lines) => {
       if (lines) {
+        this.#consecutiveFailures = 0;
         if (this.#fullRequest === full) this.#fullRequest = null;
         this.#takeResponse(lines, buffers, full);
         return;
       }
       if (!full) for (const { name } of buffers) this.#outdated.set(keyOf(name), Infinity);
+      if (this.#session.isOnline()) this.#consecutiveFailures += 1;
+      if (this.#consecutiveFailures >= MAX_FAILURES_WITH_HELD_MARKER) this.#abandon(this.#session.state().active);
       this.#isInFlight = false;
       this.#sendLater(RETRY_DELAY_MS * (1 + this.#session.random()));
     });
@@ -128,6 +146,9 @@ export class CountRequests {
 
   #nextGroup() {
     const wanted = this.#wanted();
+    // The open conversation gets the server's whole budget, because its read marker waits for the count.
+    const open = wanted.find(({ name, heldMarker }) => heldMarker && keyOf(name) === this.#session.state().active);
+    if (open) return [open];
     const [names = ''] = joinParameters(wanted.map(({ name }) => name));
     const limits = wanted.map(({ name }) => this.#outdated.get(keyOf(name)) ?? Infinity);
     return wanted.slice(0, Math.min(names.split(',').length, ...limits));
@@ -149,13 +170,15 @@ export class CountRequests {
     for (const { name, summary } of entries) {
       const key = keyOf(name);
       const buffer = state().buffers.get(key);
+      const mayRepeat = summary.isPartial && entries.length > 1;
+      if (mayRepeat) this.#outdated.set(key, groupSize);
+      else if (!full) this.#abandon(key);
       if (!buffer?.summary) continue;
       const hasNewMessages = summary.unread > 0 && summary.until > (before.get(key)?.summary?.until ?? 0);
       const mayNotify = full?.notifies && buffer.mentions > 0 && buffer.level !== 'none';
       // A direct conversation is always loaded, because its messages identify the peer's account.
       if (hasNewMessages && (mayNotify || buffer.kind === 'direct')) this.#loader.enqueue(key);
-      if (summary.isPartial && entries.length > 1) this.#outdated.set(key, groupSize);
-      else if (summary.isPartial && summary.unread <= MAX_UNREAD) this.#loader.enqueue(key, { replacesSummary: true });
+      if (summary.isPartial && !mayRepeat && summary.unread <= MAX_UNREAD) this.#loader.enqueue(key, { replacesSummary: true });
     }
 
     const listed = new Set(entries.map(({ name }) => keyOf(name)));
@@ -163,6 +186,7 @@ export class CountRequests {
       const key = keyOf(name);
       if (!joined || listed.has(key) || !state().buffers.get(key)?.joined) continue;
       // The user was removed from the channel while disconnected, or the server knows the peer by another name.
+      this.#abandon(key);
       if (kind === 'channel') request({ command: 'NAMES', params: [name] }, key);
       this.#loader.enqueue(key, { replacesSummary: true });
     }

@@ -4,10 +4,11 @@ import { setText } from '../dom.js';
 import { byId } from '../elements.js';
 import { dividerTime } from './unread.js';
 
-/** @import { State } from '../types.js' */
+/** @import { Session, State } from '../types.js' */
 
 export class LogPointers {
   #log = byId('log');
+  #session;
   /** @type {symbol | undefined} */
   #openId;
   /** @type {string[]} The mentions of the open conversation, oldest first. */
@@ -18,8 +19,12 @@ export class LogPointers {
   /** Whether the new messages start before the loaded ones. */
   #isDividerUnloaded = false;
 
-  /** @param {{ jumpTo(msgid: string): void, jumpToFirstNew(): void }} history */
-  constructor(history) {
+  /**
+   * @param {Session} session
+   * @param {{ jumpTo(msgid: string): void, jumpToFirstNew(): void }} history
+   */
+  constructor(session, history) {
+    this.#session = session;
     this.#log.addEventListener('scroll', () => this.#draw(), { passive: true });
     byId('to-mention').addEventListener('click', () => {
       const [msgid] = this.#unseen();
@@ -58,7 +63,10 @@ export class LogPointers {
     for (const msgid of this.#unseen()) {
       if (this.#isOnScreen(this.#log.querySelector(`[data-msgid="${CSS.escape(msgid)}"]`))) this.#seen.add(msgid);
     }
-    const count = this.#unseen().length;
+    const msgids = this.#mentionIds.filter((msgid) => this.#seen.has(msgid));
+    this.#mentionIds = this.#unseen();
+    if (msgids.length > 0) this.#session.dispatch({ type: 'mentionsSeen', msgids });
+    const count = this.#mentionIds.length;
     byId('to-mention').hidden = count === 0;
     setText(byId('to-mention'), count > 1 ? 'Go to next mention' : 'Go to mention');
     const divider = this.#log.querySelector('.marker');

@@ -3,6 +3,7 @@
 import { isInView, keyOf } from '../conversations.js';
 import { VAPID } from '../irc.js';
 import { isService } from '../services.js';
+import { atHeldMarker } from './held-marker.js';
 import { readTime, unreadMessages } from './unread.js';
 
 /** @import { Buffer, Line, Session } from '../types.js' */
@@ -53,7 +54,7 @@ export class ReadSync {
     const buffer = state.buffers.get(state.active);
     if (!buffer || !isInView(state, state.active)) return;
     if (buffer.kind === 'server' || !this.isKept || isService(buffer.name)) return;
-    if (!this.#isAhead(buffer, buffer.readUpTo)) return;
+    if (!this.#isAhead(buffer, atHeldMarker(buffer).readUpTo)) return;
     this.#schedule(this.#dirty, buffer, buffer.onDemand?.count ?? 0);
     if (this.#isUrgent || !(VAPID in state.support)) return;
     if (unreadMessages(buffer, this.#reportedTime(buffer)).some(({ notifies }) => notifies)) {
@@ -96,7 +97,7 @@ export class ReadSync {
     this.#isDelayed = false;
     if (!this.isKept) return;
     for (const [key, buffer] of this.#session.state().buffers) {
-      const time = readTime(buffer);
+      const time = readTime(atHeldMarker(buffer));
       const isRead = this.#dirty.has(buffer.id);
       const needsUpdate = isRead || this.#unmarked.has(buffer.id);
       if (time === null || !needsUpdate || !this.#isAhead(buffer, time)) continue;

@@ -4,6 +4,7 @@
 import { ensureBuffer, isInView, keyOf, withBuffer } from '../conversations.js';
 import { isChannel } from '../irc.js';
 import { isMsgid } from '../messages/message-links.js';
+import { releaseMarker } from './held-marker.js';
 import { MAX_UNREAD_TO_OPEN_AT_DIVIDER, recount, withReadMarker } from './unread.js';
 
 /** @import { Buffer, Line, State, Summary } from '../types.js' */
@@ -58,14 +59,16 @@ export function withSummaries(state, { entries, opensDirects }) {
   for (const { name, summary, mentionIds } of entries) {
     const mayBeUnread = summary.unread > 0 || summary.isPartial;
     if (opensDirects && mayBeUnread && !isChannel(name, state.support)) next = ensureBuffer(next, name);
+    const isOpen = keyOf(name) === next.active;
     const isShown = isInView(next, keyOf(name));
     next = withBuffer(next, keyOf(name), (/** @type {Buffer} */ buffer) => {
       const marked = withReadMarker(buffer, (summary.since ?? 0) > (buffer.readUpTo ?? 0) ? summary.since : null, isShown);
       // The page may have loaded all unread messages in the meantime.
       const isLoaded = !buffer.catchingUp && !buffer.moreUnread;
-      const counted = recount({ ...marked, summary: isLoaded ? null : summary }, isShown);
+      const released = summary.isPartial ? marked : releaseMarker(marked);
+      const counted = recount({ ...released, summary: isLoaded ? null : summary }, isShown);
       // The open conversation is already marked as read, so a later count omits mentions that the user has not seen.
-      if (isShown) return { ...counted, mentionIds: [...new Set([...counted.mentionIds, ...mentionIds])] };
+      if (isOpen) return { ...counted, mentionIds: [...new Set([...counted.mentionIds, ...mentionIds])] };
       return { ...counted, mentionIds: counted.unread > 0 ? mentionIds : [] };
     });
   }

@@ -4,6 +4,7 @@
 import { shownItems } from '../messages/shown-items.js';
 import { badgeLevel, canBeUnread, classify, highlights } from '../notifications/notification-rule.js';
 import { lastMessageTime } from '../read-markers.js';
+import { atHeldMarker, releaseMarker } from './held-marker.js';
 
 /** @import { MessageFacts, Version } from '../notifications/notification-rule.js' */
 /** @import { Buffer, Excerpt, Item, Shown } from '../types.js' */
@@ -139,10 +140,41 @@ export function markRead(buffer) {
  */
 export function markOpened(buffer) {
   const marker = buffer.unread > 0 || buffer.catchingUp ? readTime(buffer) : buffer.marker;
-  const mentions = buffer.mentions > 0 ? unreadMessages(buffer).filter(({ item }) => isHighlighted(item)) : [];
-  const loadedIds = mentions.flatMap(({ item }) => item.msgid || []).slice(-MAX_MENTION_IDS);
-  const mentionIds = [...new Set([...buffer.mentionIds, ...loadedIds])];
+  const mentionIds = buffer.mentions > 0 ? mentionIdsAfter(buffer, readTime(buffer)) : buffer.mentionIds;
   return markRead({ ...buffer, marker, mentionIds, unreadWhenOpened: buffer.unread });
+}
+
+/**
+ * Updates a conversation that the user leaves. It stays unread if its mentions are still unknown.
+ * @param {Buffer} buffer
+ * @returns {Buffer}
+ */
+export function markLeft(buffer) {
+  const held = atHeldMarker(buffer);
+  const left = held.readUpTo === buffer.readUpTo ? buffer : recount({ ...held, moreUnread: true }, false);
+  return { ...left, marker: null, mentionIds: left.mentions > 0 ? left.mentionIds : [] };
+}
+
+/**
+ * Releases a held read marker if history is loaded back to the marker, and records the mentions in that history.
+ * @param {Buffer} buffer
+ * @returns {Buffer}
+ */
+export function releaseMarkerIfLoaded(buffer) {
+  const since = readTime(atHeldMarker(buffer));
+  if (!buffer.heldMarker || buffer.missesAfter !== null || mayHaveUnloadedUnread(buffer, since)) return buffer;
+  return { ...releaseMarker(buffer), mentionIds: mentionIdsAfter(buffer, since) };
+}
+
+/**
+ * Returns the known `mentionIds`, together with those of the loaded messages after `since`.
+ * @param {Buffer} buffer
+ * @param {number | null} since
+ */
+function mentionIdsAfter(buffer, since) {
+  const mentions = unreadMessages(buffer, since).filter(({ item }) => isHighlighted(item));
+  const loadedIds = mentions.flatMap(({ item }) => item.msgid || []).slice(-MAX_MENTION_IDS);
+  return [...new Set([...buffer.mentionIds, ...loadedIds])];
 }
 
 /**

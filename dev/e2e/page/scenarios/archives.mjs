@@ -1,7 +1,7 @@
 // Tests closing an incident: archiving its channel, finding it again, and reopening it.
 
 import { registered, signIn } from '../account.mjs';
-import { becomes, reads, settle, withoutRateLimit } from '../messages.mjs';
+import { becomes, hasDraft, isInView, reads, settle, withoutRateLimit } from '../messages.mjs';
 import { review } from '../review.mjs';
 
 /** More than the 50 channels of one page. */
@@ -9,7 +9,7 @@ const EARLIER_INCIDENTS = 55;
 
 export const archives = {
   name: 'archives',
-  title: 'an archived channel leaves the list, can be found, searched and read, and can be reopened',
+  title: 'an archived channel leaves the list, can be found, searched, linked to and read, and can be reopened',
   async play(world) {
     await withoutRateLimit(world);
     const ben = await registered(world, 'ben', '#lobby');
@@ -31,6 +31,7 @@ export const archives = {
     await ben.hears(/INVITE ben :?#outage/);
     ben.send('JOIN #outage');
     await ada.hasPeople(2);
+    await page.write('#say', 'half a report');
     await page.click('#open-channel');
     await becomes(ada, 'the topic’s restriction', false, () => document.getElementById('restrict-topic').checked);
     ben.send('TOPIC #outage :Resolved');
@@ -40,6 +41,12 @@ export const archives = {
     await ben.hears(/PART #outage :Archived by ada/);
     await reads(ada, '#archived:not([hidden]) #archived-reopen:not([hidden])', 'Reopen');
     await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby');
+    await page.click('#say');
+    await page.press('Enter');
+    await page.reload();
+    await reads(ada, '#archived:not([hidden]) #archived-reopen:not([hidden])', 'Reopen');
+    await hasDraft(ada, 'half a report');
+    await isInView(ada, '#say');
     await review(world, ada, 'archived');
     await page.click('#archived-reopen');
     await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby', 'outage');
@@ -48,7 +55,17 @@ export const archives = {
     await ada.say('/search fault3x');
     await page.click('#search-results .hit');
     await reads(ada, '#talk-name', '#inc-3');
-    await ada.sees('the cause was fault3x');
+    await reads(ada, '[data-found] .text', 'the cause was fault3x');
+
+    const msgid = await page.ask(() => document.querySelector('[data-found]').dataset.msgid);
+    const link = new URL(`?channel=inc-3&message=${msgid}`, world.node.address).href;
+    const benInBrowser = await signIn(world, 'ben', { address: link });
+    const secondTab = await world.newTab(ada);
+    await secondTab.page.go(link);
+    for (const person of [benInBrowser, secondTab]) {
+      await reads(person, '[data-found] .text', 'the cause was fault3x');
+      await reads(person, '#archived:not([hidden]) strong', 'Archived channel.');
+    }
 
     const gus = await world.joined('gus', '#lobby', { width: 360, height: 700, phone: true, dark: true });
     await gus.page.click('#open-sidebar');

@@ -4,8 +4,8 @@
 //! history, so the cleanup is independent of the many ways in which a message can be removed. If the scan fails,
 //! nothing is deleted.
 //!
-//! A message that is sent during the scan claims its files first, which protects them. See `commands/file_links.rs` in
-//! the session layer.
+//! A message that is sent during the scan claims its files first, which protects them. See
+//! `chat-node/session/src/commands/file_links.rs`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -137,8 +137,8 @@ impl Dispatcher {
         self.shared_state.worker_pool.call(|worker, _| worker.propose_push_command(command)).await
     }
 
-    /// Queues the notifications for all messages up to the positions in `view`, except for the long lists of
-    /// recipients, which are deferred.
+    /// Queues the notifications for all messages up to the positions in `view`. Defers the scans that have a long
+    /// list of accounts to examine.
     async fn catch_up(&mut self, view: &RoomView, progress: &mut Progress) -> Option<()> {
         for (index, (shard, latest)) in (1..).map(ShardId).zip(&view.positions).enumerate() {
             while progress.position(index) < *latest {

@@ -21,8 +21,8 @@ use super::{
 /// Delay of the pushes to an account that has a connected client. If the user is reading the conversation, the read
 /// marker arrives within this time and cancels the push. The web client sends markers every 3 seconds.
 const READ_MARKER_DELAY: Duration = Duration::from_secs(5);
-/// Maximum number of deferred messages that wait behind the first of their conversation. A subscription could not
-/// queue more of them.
+/// Maximum number of deferred messages that wait behind a conversation's first deferred message. A subscription's
+/// queue could not hold the notifications of more messages.
 const MAX_WAITING_PER_CONVERSATION: usize = MAX_PER_SUBSCRIPTION;
 /// Number of deferred messages at which no further messages are read.
 const MAX_DEFERRED_MESSAGES: usize = 1_000;
@@ -31,7 +31,8 @@ const MAX_DEFERRED_MESSAGES: usize = 1_000;
 pub(super) struct Fanout {
     pub(super) facts: MessageFacts,
     hold: CheckpointHold,
-    /// The message and the payload that all notifications share. Most messages have no notifications.
+    /// The message and the payload that all notifications share. Created lazily, because most messages have no
+    /// notifications.
     content: OnceCell<(Arc<PushMessage>, Arc<[u8]>)>,
 }
 

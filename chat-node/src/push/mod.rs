@@ -4,7 +4,7 @@
 //!
 //! 1. `dispatcher.rs` polls a worker for new messages, and `checkpoint.rs` tracks where the next leader must continue.
 //! 2. `rule/mod.rs` decides whom a message notifies, with `mentions/mod.rs` for its text. `fanout.rs` creates the
-//!    notifications, and holds the messages with many recipients while the worker finds those piece by piece.
+//!    notifications, and holds the messages with many recipients while the worker scans for the recipients.
 //! 3. `queue.rs` holds the notifications of each subscription, and `delivery.rs` sends and retries them.
 //! 4. `payload.rs` writes the IRC line, `encryption.rs` encrypts it, `vapid.rs` signs the request, and `client.rs`
 //!    posts it. `rejection.rs` describes an error response.

@@ -25,7 +25,7 @@ const MAX_PER_SERVICE: usize = 4_096;
 pub(super) enum Priority {
     #[default]
     Normal,
-    /// For an account on the long list of a message's recipients.
+    /// A notification from a deferred scan of many accounts, such as the scan for a broadcast in a large channel.
     Bulk,
 }
 
@@ -148,7 +148,7 @@ impl Schedule {
 /// The queues of the subscriptions at one push service.
 #[derive(Default)]
 pub(super) struct Queues {
-    /// The queues are boxed, because the nodes of the map are only half full after a broadcast.
+    /// The queues are boxed to save memory, because the B-tree's nodes are only half full after a broadcast.
     by_subscription: BTreeMap<SubscriptionId, Box<Queue>>,
     schedule: Schedule,
     waiting_count: usize,
@@ -164,7 +164,7 @@ impl Queues {
             self.by_subscription.insert(subscription, Box::new(queue));
             return Enqueued::Appended;
         };
-        // The queue's priority may change.
+        // Unschedule the queue first, because the new notification may change the queue's priority.
         let scheduled_at = self.schedule.remove(&subscription, queue);
         let waiting = &mut queue.waiting;
         let is_full = waiting.len() >= MAX_PER_SUBSCRIPTION
@@ -178,7 +178,7 @@ impl Queues {
         } else {
             self.waiting_count += 1;
         }
-        // After two broadcasts, most queues have exactly one waiting notification.
+        // Avoid spare capacity: after two broadcasts, most queues have exactly one waiting notification.
         waiting.reserve_exact(1);
         waiting.push_back(notification);
         if let Some(at) = scheduled_at {

@@ -9,7 +9,7 @@ import { AUDITORIUM_MODE, MEMBERS_CAPABILITY } from './on-demand-members.js';
 /** @import { Buffer, Session } from '../types.js' */
 
 const REFRESH_INTERVAL_MS = 60_000;
-/** Spreads the requests that one event causes in all members' pages, to about 1,000 per second. */
+/** Maximum random delay of a refresh, per member. Limits the requests of all clients to about 1,000 per second. */
 const JITTER_MS_PER_MEMBER = 1;
 
 /**
@@ -110,7 +110,8 @@ export class MemberLoader {
   }
 
   /**
-   * Requests NAMES for the open channel. A server that counts unread messages is asked not to send it after a JOIN.
+   * Requests NAMES for the open channel if its members are missing. The client turns off the implicit NAMES after a
+   * JOIN if the server counts unread messages.
    * @param {Buffer} buffer
    */
   #requestOpenList({ id, kind, name, joined, needsMembers, onDemand }) {

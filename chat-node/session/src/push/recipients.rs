@@ -21,7 +21,7 @@ use crate::{push::feed::PushMessage, room::RoomView};
 const MAX_PIECE_WORK: usize = 4_000;
 /// The work for examining one account, estimated from its number of map lookups and allocations.
 const WORK_PER_ACCOUNT: usize = 8;
-/// Maximum length of a list that is examined before the next message.
+/// Maximum length of a list that is examined immediately. The caller may defer a longer list.
 const MAX_SHORT_LIST_ENTRIES: usize = MAX_PIECE_WORK / WORK_PER_ACCOUNT;
 /// The lowest ID. Guests are ordered before accounts.
 const LIST_START: PersonId = PersonId::Guest(UserId(0));
@@ -71,7 +71,7 @@ pub struct RecipientScan {
     names: Vec<String>,
     /// The individually addressed accounts that have not been examined yet.
     individuals: BTreeSet<AccountNumber>,
-    /// The accounts that were examined before their own entry in the list.
+    /// The accounts that were already examined as an individual or through a guest's entry. The list skips them.
     examined_early: BTreeSet<AccountNumber>,
     /// `None` for a direct message.
     list: Option<AccountList>,
@@ -168,7 +168,7 @@ impl RecipientScan {
     }
 
     fn start_list(&mut self, room: &RoomView) {
-        // A paused scan must not retain the capacity.
+        // Free the allocation, because a paused scan may wait for a long time.
         self.names = Vec::new();
         let is_long = |list: &AccountList| list.peek(room, MAX_SHORT_LIST_ENTRIES).is_some();
         self.stage =

@@ -203,7 +203,7 @@ impl MessageFacts {
         }
     }
 
-    /// Frees the words of the text. Call this only after the recipients that they name have been recorded.
+    /// Frees the words of the text. Call this only after the recipients mentioned by name have been recorded.
     pub(super) fn discard_names(&mut self) {
         self.mentions = Mentions::default();
     }

@@ -279,7 +279,7 @@ impl<'a> Run<'a> {
         let displaced = (0..plan.clients).filter(|client| plan.loses_node(*client)).count();
         let visitors = plan.clients_with(Role::Visitor).count();
         let status = self.room()?.nodes.status(0).context("the first node does not report its status")?;
-        // The status may be a second old, and then lacks the last clients that joined.
+        // The status may be a second old, so it may not include the last clients that joined.
         let initial_users = (status.users as usize).max(plan.clients + usize::from(SHARDS));
 
         self.members.order(Order::ExpectKill)?;

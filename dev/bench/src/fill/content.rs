@@ -44,7 +44,7 @@ pub(super) struct Content {
 }
 
 impl Content {
-    /// Provides for about as many accounts as are needed to fill nodes with this memory limit.
+    /// Plans the content, with about as many accounts as are needed to fill nodes with this memory limit.
     pub(super) fn new(kind: Kind, memory_mib: u16) -> Self {
         let (accounts_per_batch, accounts_per_mib) = match kind {
             Kind::Conversations => (GROUPS_PER_BATCH * GROUP_SIZE, 224),

@@ -46,7 +46,7 @@ pub(crate) struct Options {
 }
 
 const NODES: usize = 3;
-/// Number of batches of which one account is read back.
+/// Number of batches that are verified, each by reading back one account.
 const SAMPLE_SIZE: usize = 40;
 /// Maximum number of consecutive failures of one batch in a room that is not full.
 const MAX_ATTEMPTS: usize = 10;
@@ -108,7 +108,7 @@ fn measure(room: &mut LimitedRoom, content: Content, join_at_bytes: u64) -> Resu
 
 /// Writes batches until the room is full. Adds the missing nodes when the first node has used `join_at_bytes`.
 ///
-/// A room may reject a batch only briefly, because its buffers are full. The batch is then written again.
+/// Retries a batch that the room rejects temporarily because its buffers are full.
 fn fill(room: &mut LimitedRoom, content: Content, join_at_bytes: u64) -> Result<Filled> {
     let (mut batches, mut attempts) = (0, 0);
     let mut reported_at = Instant::now();

@@ -30,7 +30,7 @@ pub(super) fn vocabulary_word(number: u64) -> [u8; 6] {
 ///
 /// Most files are hard links, because deleting that many small files takes minutes on a disk that discards blocks.
 pub(crate) fn create_accounts(directory: &Path, count: usize) -> Result<()> {
-    /// Below the limit of ext4, which is 65,000.
+    /// Maximum number of hard links to one file. ext4 allows 65,000.
     const LINKS_PER_FILE: usize = 10_000;
     fs::create_dir(directory)?;
     let path = |account: usize| directory.join(format!("person{account}"));

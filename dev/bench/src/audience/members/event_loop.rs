@@ -43,7 +43,7 @@ const ORDERS_TOKEN: Token = Token(usize::MAX);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Away,
-    /// Enters the queue at this time.
+    /// Is disconnected, and enters the queue of joining clients at this time.
     Returning(Instant),
     /// Waits until fewer clients are joining.
     Queued,

@@ -37,7 +37,7 @@ pub(in crate::audience) struct Accounts {
     directory: TempDir,
     provider: IdentityProvider,
     push_service: SocketAddr,
-    /// Holds the address of the subscriptions. It gets no request, because no message mentions a user.
+    /// Reserves the address of the push endpoints. It gets no request, because no message mentions a user.
     _push_listener: TcpListener,
 }
 

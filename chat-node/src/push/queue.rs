@@ -74,7 +74,7 @@ impl Eq for SubscriptionId {}
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Enqueued {
     Appended,
-    /// The queue was full, so an older notification was dropped.
+    /// The queue was full, so a notification was dropped.
     DisplacedAnother,
 }
 
@@ -109,6 +109,18 @@ impl Queue {
             Priority::Normal
         }
     }
+}
+
+/// Drops one of the `waiting` notifications, the last of which has just arrived.
+///
+/// The first choice is the oldest notification of the same conversation, so that a flood in one conversation does not
+/// evict the notifications of other conversations. The second choice is the oldest bulk notification.
+fn drop_least_important(waiting: &mut VecDeque<Notification>) {
+    let Some(conversation) = waiting.back().map(|newest| newest.message.conversation) else { return };
+    let mut earlier = waiting.range(..waiting.len() - 1);
+    let of_same_conversation = earlier.position(|queued| queued.message.conversation == conversation);
+    let bulk = || waiting.iter().position(|queued| queued.priority == Priority::Bulk);
+    waiting.remove(of_same_conversation.or_else(bulk).unwrap_or(0));
 }
 
 /// The subscriptions that wait for their next attempt, by priority and time.
@@ -169,18 +181,14 @@ impl Queues {
         let waiting = &mut queue.waiting;
         let is_full = waiting.len() >= MAX_PER_SUBSCRIPTION
             || (self.waiting_count >= MAX_PER_SERVICE && !waiting.is_empty());
-        if is_full {
-            // Prefer to drop the oldest notification of the same conversation, so that a flood in one conversation
-            // does not evict the notifications of other conversations.
-            let conversation = notification.message.conversation;
-            let oldest = waiting.iter().position(|queued| queued.message.conversation == conversation);
-            waiting.remove(oldest.unwrap_or(0));
-        } else {
-            self.waiting_count += 1;
-        }
         // Avoid spare capacity: after two broadcasts, most queues have exactly one waiting notification.
         waiting.reserve_exact(1);
         waiting.push_back(notification);
+        if is_full {
+            drop_least_important(waiting);
+        } else {
+            self.waiting_count += 1;
+        }
         if let Some(at) = scheduled_at {
             self.schedule.insert(subscription, queue, at);
         }
@@ -328,6 +336,16 @@ mod tests {
         }
         let expected: Vec<_> = iter::repeat_n(0, 2).chain(MAX_PER_SUBSCRIPTION + 1..flood_end).collect();
         assert_eq!(positions_of(0, &drain(&mut queues)), expected);
+    }
+
+    #[test]
+    fn a_broadcast_does_not_displace_a_direct_message() {
+        let mut queues = Queues::default();
+        for position in 0..=MAX_PER_SUBSCRIPTION {
+            queues.push(subscription(0), notification(direct_message(position as u64, privmsg(""))));
+        }
+        queues.push(subscription(0), Notification { priority: Priority::Bulk, ..channel_notification(999) });
+        assert_eq!(positions_of(0, &drain(&mut queues)), Vec::from_iter(0..=MAX_PER_SUBSCRIPTION));
     }
 
     #[test]

@@ -104,7 +104,7 @@ pub struct SignInRules {
     pub(crate) server_operators: Vec<Rule>,
     /// Rules that grant channel operator status, keyed by case-folded channel name.
     pub(crate) channel_operators: BTreeMap<String, Vec<Rule>>,
-    /// The accounts that `links` assigns to users of the provider.
+    /// The case-folded account names that `accounts.oidc.links` assigns to users of the identity provider.
     pub(crate) linked_accounts: BTreeSet<Folded>,
     /// How long the claims from a sign-in stay valid before the user must present a new token, in
     /// milliseconds.

@@ -1,4 +1,4 @@
-//! Collects whom the sender of a payload addressed.
+//! Collects the addressees of a webhook payload: the users that it mentions, `@here` and `@channel`.
 //!
 //! Each field is examined on its own, before the fields are joined and truncated. Neither step can therefore add or
 //! remove an addressee.
@@ -12,8 +12,8 @@ use contract::config::ChatLimits;
 use super::markup::{self, LinkLabels, Syntax};
 use crate::push::mentions::{Word, visit_words};
 
-/// Maximum total size of the names in a [`NameSet`]. It is twice the size of a message, so it only limits the words of
-/// a part that is truncated.
+/// Maximum total size of the names in a [`NameSet`]. The limit is twice the size of a message, so only a payload
+/// whose text is truncated can reach it.
 const MAX_SET_BYTES: usize = 32 * 1024;
 
 /// Which parts of a field address users. Each variant includes the ones before it.
@@ -104,7 +104,7 @@ impl Addressees {
         })
     }
 
-    /// Returns whom `text` would address as a user's message.
+    /// Returns the addressees that `text` would have if a user had sent it.
     fn of_message(text: &str) -> Self {
         let mut addressees = Self::default();
         addressees.add_prose(text, Scope::AllWords);

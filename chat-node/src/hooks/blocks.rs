@@ -1,4 +1,4 @@
-//! Converts Slack's Block Kit blocks to text, and collects whom they address. The JSON parser's nesting limit bounds the
+//! Converts Slack's Block Kit blocks to text, and collects their addressees. The JSON parser's nesting limit bounds the
 //! recursion.
 
 use serde_json::Value;

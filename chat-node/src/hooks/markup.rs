@@ -67,8 +67,8 @@ pub(super) enum LinkLabels {
     Literal,
 }
 
-/// Converts a sender's text like [`convert`], but without its literal parts and its mentions in angle brackets. Passes the
-/// name in each of those mentions to `on_mention`.
+/// Converts a sender's text like [`convert`], but replaces literal parts and mentions in angle brackets with a
+/// placeholder. Passes the name in each replaced mention to `on_mention`.
 pub(super) fn extract_prose(
     text: &str,
     syntax: Syntax,

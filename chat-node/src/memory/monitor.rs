@@ -127,7 +127,7 @@ fn log_pressure_change(pressure: MemoryPressure, reading: Reading) {
              nodes, or delete data"
         }
         MemoryPressure::Critical => {
-            "the node is out of memory and close to its limit: the room rejects all new data, and only server operators can \
+            "the node is out of memory, and the shortage is critical: the room rejects all new data, and only server operators can \
              sign in. Raise the memory limit of all nodes"
         }
     };

@@ -46,7 +46,7 @@ export class Archives {
    */
   async open(name) {
     const { channels, problem } = await this.#request([name]);
-    if (channels.length === 0) return problem || `${name} is archived, and you may not read it.`;
+    if (channels.length === 0) return problem || `${name} is archived, and you may not read it. Ask one of its operators to reopen it and invite you.`;
     this.show(channels[0]);
   }
 

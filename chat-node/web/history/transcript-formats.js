@@ -11,7 +11,7 @@ import { countEntries } from './transcript-loader.js';
 /** @import { Transcript } from './transcript-loader.js' */
 
 const REACTIONS_OMITTED = 'Some reactions are missing, because there were too many.';
-const LINKS_UNCHECKED = 'Some links to files may have an old address, because the file storage was unavailable.';
+const LINKS_UNCHECKED = 'Some links to files may have an old address, because the file storage was unavailable. Download the conversation again later.';
 /** Characters other than CR and LF that some programs treat as line breaks. */
 const UNICODE_LINE_BREAKS = /[\u0085\u2028\u2029]/g;
 const NO_BREAK_SPACE = '\u00a0';

@@ -4,7 +4,7 @@ use chat_entry::ids::Lineage;
 
 /// How far the current lineage must be ahead of the clock, in seconds, to indicate that a clock jump was corrected.
 const MIN_CLOCK_JUMP_S: u32 = 3_600;
-/// Number of different steps by which the lineage advances after such a correction.
+/// After a corrected clock jump, a new lineage skips `now_s % STEP_COUNT` numbers.
 const STEP_COUNT: u32 = 4_096;
 
 /// Returns the lineage that follows `current`. It is greater than `current`, even if the clock is behind.

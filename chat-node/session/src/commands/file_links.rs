@@ -28,8 +28,11 @@ pub fn linked_files(text: &str) -> BTreeSet<FileId> {
     text.split(PATH).skip(1).filter_map(parse_id).collect()
 }
 
-/// Claims the sender's own files that `draft` links to. Continues if the message may be proposed now, and otherwise
-/// breaks with the outcome of the command.
+/// Claims the files that `draft` links to and that its sender uploaded, so that the cleanup does not delete them.
+///
+/// Returns `Continue` if the message can be proposed now. Returns `Break(Wait)` if the command must run again after
+/// the claim or earlier commands complete. Returns `Break(Done)` after rejecting the message because one of the
+/// files was deleted.
 pub(super) fn claim_linked_files(
     cx: &mut CommandContext<'_>,
     draft: &MessageContent<'_>,

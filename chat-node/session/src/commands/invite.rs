@@ -47,7 +47,9 @@ fn invite_to(cx: &mut CommandContext<'_>, nick: &str, channel_name: &str) -> Opt
             "INVITE",
             "ACCOUNT_LOCKED",
             &[nick],
-            &format!("The account {nick} is locked, so it cannot be invited"),
+            &format!(
+                "The account {nick} is locked, so it cannot be invited: ask an administrator to unlock it"
+            ),
         );
         return None;
     }

@@ -36,8 +36,8 @@ pub(crate) fn write_profile(room: &RoomView, account: &str, viewer: Option<&str>
         .trailing(directory.display_name_of_account(account).unwrap_or_default());
 }
 
-/// Rejects a NICK command whose `name` is not a valid nick. The reply has the nick with which that name signs in, and a
-/// nick for a new user of that name.
+/// Rejects a NICK command whose `name` is not a valid nick. The reply contains two nicks: the nick derived from `name`,
+/// which is used to sign in, and a suggested nick, which has a numeric suffix if the derived nick is taken.
 pub(crate) fn suggest_nick<Who>(cx: &mut CommandContext<'_, Who>, name: &str) {
     let (room, directory) = (cx.room, cx.room.replicas.directory());
     let nick = derive_nick(name, room.max_nick_bytes()).unwrap_or_else(|| FALLBACK_NICK.to_owned());

@@ -24,7 +24,7 @@ pub(crate) struct RunningCommands {
     /// The stored message that a pending REDACT command refers to. The command waits for this history lookup,
     /// and is then run again.
     pub(crate) redact_lookup: Option<Box<QueryResult>>,
-    /// Whether the files of the message that waits to be run again have been claimed.
+    /// Whether the claim for a waiting message's linked files has been applied. Reset when the message is retried.
     pub(crate) are_files_claimed: bool,
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn on_channel_archived(
     confirm(room, clients, requester);
 }
 
-/// Returns the PART as which `user` sees the archiving of a channel. Returns `None` for other events.
+/// Converts a `ChannelArchived` event into the PART event that is shown to `user`. Returns `None` for other events.
 pub(crate) fn departure_from_archive(room: &RoomView, event: &Event, user: UserId) -> Option<Event> {
     let EventKind::ChannelArchived { channel, name, prefix, .. } = &event.kind else { return None };
     let kind = EventKind::Parted {

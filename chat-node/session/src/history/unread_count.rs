@@ -23,7 +23,7 @@ const PARENT_LOOKUP_COST: usize = 100;
 /// The first page is short, so that every conversation has had a turn if the count times out.
 const FIRST_PAGE_MESSAGES: usize = 50;
 const MAX_PAGE_MESSAGES: usize = 500;
-/// Number of addressing messages whose position is reported for each conversation.
+/// Maximum number of mentions, invitations and replies whose msgid is reported for each conversation.
 const MAX_LISTED_MESSAGES: usize = 5;
 
 /// The operations that a count needs from the I/O layer.

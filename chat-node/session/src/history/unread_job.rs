@@ -17,8 +17,8 @@ use crate::{
     types::ConnectionId,
 };
 
-/// The cost of a count for which the connection is charged one more command. The largest count costs five commands
-/// more, like a search.
+/// Units of counting cost that are charged to the connection's rate limit as one extra command. The largest count costs
+/// five extra commands, like a search.
 const COST_PER_COMMAND: usize = 10_000;
 
 /// A count of the unread messages in some of a user's conversations.

@@ -13,9 +13,9 @@ pub const MENTIONS_TAG: &str = "chatroom.dev/mentions";
 const MAX_LIST_BYTES: usize =
     MAX_CLIENT_TAG_DATA_BYTES - NO_BROADCAST_TAG.len() - MENTIONS_TAG.len() - ";=".len();
 
-/// Whom the sender of a webhook request addressed.
+/// The users and groups that a webhook request addresses.
 ///
-/// A list is a single string with spaces between its case-folded names, because it can have thousands of short words.
+/// `names` and `words` are case-folded and space-separated. Each is one string, because it can have thousands of words.
 #[derive(Debug, Default)]
 pub struct HookAddressees {
     pub here: bool,

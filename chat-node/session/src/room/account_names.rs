@@ -38,8 +38,8 @@ impl RoomView {
             && !is_configured
     }
 
-    /// Returns whether `account` has the nick that a managed entry such as `zoe.mueller` would get. The rights that the
-    /// configuration gives to that name are meant for the managed account.
+    /// Returns whether `account` is unmanaged and occupies a managed entry's derived nick, such as `zoe-mueller` for
+    /// `zoe.mueller`. Such an account must not get the rights that the configuration grants to that nick.
     pub(crate) fn blocks_managed_entry(&self, account: &Account) -> bool {
         let entry = self.managed_entries.as_ref().and_then(|entries| entries.get(&account.name));
         !account.is_managed() && entry.is_some_and(|entry| entry.derived_from.is_some())

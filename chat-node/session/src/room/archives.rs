@@ -10,9 +10,10 @@ use chat_state::{
 
 use crate::room::{RoomView, conversations::ReadableConversation, replicas::Replicas};
 
-/// Maximum number of bans and exceptions that one scan of all archives matches in channels to which the user never
-/// belonged. Matching them takes a few milliseconds, and blocks the worker. The scan skips further such channels, which
-/// can still be opened by name.
+/// Maximum number of ban, exception and invitation masks that one scan of all archives matches against a user.
+///
+/// Only channels to which the user never belonged count. Matching this many masks blocks the worker for a few
+/// milliseconds. The scan skips channels that would exceed the limit, but the user can still open them by name.
 const MAX_MASKS_PER_SCAN: usize = 20_000;
 
 impl Replicas {
@@ -36,7 +37,7 @@ impl Replicas {
         })
     }
 
-    /// Returns the archived channels that the user may read, apart from the rights of a server operator.
+    /// Returns the archived channels that the user may read without server operator rights.
     pub(crate) fn readable_archives(&self, user: UserId) -> Vec<(&Channel, &Archive)> {
         let Some(reader) = self.archive_reader(user) else { return Vec::new() };
         let mut remaining_masks = MAX_MASKS_PER_SCAN;

@@ -54,10 +54,10 @@ impl ManagedEntry {
         Self { derived_from: Some(file_name.into()), ..self }
     }
 
-    /// Returns whether the entry must not be written to the log, because its name is derived.
+    /// Returns whether the entry has a derived name that cannot be written to the log yet.
     ///
-    /// Such an entry never displaces another account. It also waits for all nodes to support it, because an older node
-    /// would find no entry for the account and lock it.
+    /// A derived name is blocked while an unmanaged account has that name. It is also blocked until the feature level
+    /// supports derived names, because an older node would find no entry for the account and lock it.
     pub(crate) fn is_blocked(&self, directory: &Directory) -> bool {
         self.derived_from.is_some()
             && (!directory.level().supports(Feature::DerivedManagedNames)

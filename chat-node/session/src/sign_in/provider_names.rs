@@ -18,7 +18,7 @@ use crate::{
     sign_in::token_job::ProviderUser,
 };
 
-/// A username at the identity provider, and the nicks that it gives.
+/// A username at the identity provider, and the nicks derived from it.
 pub(super) struct Username<'a> {
     text: &'a str,
     nick: String,
@@ -53,7 +53,7 @@ impl<'a> Username<'a> {
         UsernameHash(std::array::from_fn(|index| digest[index]))
     }
 
-    /// Returns whether `account` is one of the nicks that this username gives without a suffix.
+    /// Returns whether `account` equals a nick derived from this username, without a numeric suffix.
     pub(super) fn gives_name(&self, account: &str) -> bool {
         self.nicks().any(|nick| casemap::eq_ignore_case(nick, account))
     }
@@ -63,7 +63,8 @@ impl<'a> Username<'a> {
     }
 }
 
-/// Returns the account for a user whose identity is linked to none. The error is a message for the client.
+/// Chooses the account name for a user whose identity is not linked to an account yet. The error is a message for the
+/// client.
 ///
 /// `current` is the account that the client is signed in to.
 pub(super) fn choose_account_name(

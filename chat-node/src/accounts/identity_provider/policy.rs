@@ -139,7 +139,8 @@ impl Policy {
     }
 }
 
-/// Returns the user's full name. Without the claims for it, returns a username that reads like a name and not like a nick.
+/// Returns the user's full name from the name claims. Falls back to the username if it contains a space or a non-ASCII
+/// character, and is not an email address.
 fn display_name(claims: &Claims, username: Option<&str>) -> Option<String> {
     let parts: Vec<&str> =
         ["given_name", "family_name"].iter().filter_map(|claim| claims.text(claim)).collect();

@@ -23,7 +23,7 @@ use super::{
 const MAX_TEXT_BYTES: usize = multiline::MAX_BYTES - 384;
 /// Maximum size of the line with the mentions that the text would otherwise lack.
 const MAX_APPENDED_MENTION_BYTES: usize = 300;
-/// Maximum size of the start of a word that is dropped so that the truncation does not split the word.
+/// Maximum number of bytes by which the truncation point moves back to avoid splitting a word.
 const MAX_SPLIT_WORD_BYTES: usize = 256;
 /// Number of lines above which a text is truncated. The remaining lines of a multiline message are reserved for
 /// the truncation notice, and for long lines, which are sent as several IRC lines.

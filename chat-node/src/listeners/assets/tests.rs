@@ -8,7 +8,7 @@ use hyper::header::{ACCEPT_ENCODING, HeaderName};
 
 use super::*;
 
-/// The most that a first visit may transfer.
+/// Maximum number of bytes that a browser may download on its first visit.
 const FIRST_VISIT_BUDGET_BYTES: usize = 300_000;
 /// Allowance for the headers of a request and its response, and for a share of the TLS handshakes.
 const REQUEST_OVERHEAD_BYTES: usize = 4_000;

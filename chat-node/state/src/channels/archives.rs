@@ -41,7 +41,8 @@ pub struct Archive {
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 struct FormerMember {
-    /// Whether the member was in the channel when it was archived, and could therefore read it whatever its modes and bans.
+    /// Whether the member was in the channel when it was archived. Such a member may read the archive regardless of
+    /// the channel's modes and bans.
     was_present: bool,
     rank: Option<MemberRank>,
     /// What the member may bypass when joining the reopened channel.
@@ -281,7 +282,7 @@ impl ChannelShard {
         Ok(EventKind::ChannelReopened { channel, prefix: Arc::clone(prefix) })
     }
 
-    /// Ends the archive of `channel`, if it has one, and adds the channel to the lists of its former members.
+    /// Unarchives `channel` if it is archived, and adds it to the channel lists of its former members' accounts.
     pub(super) fn restore_from_archive(&mut self, channel: ChannelId) {
         let Some(archive) = self.remove_archive(channel) else { return };
         let max_channels = usize::from(self.settings().limits.channels_per_user);

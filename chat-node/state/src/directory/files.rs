@@ -16,8 +16,7 @@ use crate::{
 const MIN_CHARGED_BYTES: u64 = 64 << 10;
 /// Maximum number of files in a room. Each takes about 50 bytes in every replica.
 pub const MAX_FILES: usize = 1_000_000;
-/// Number of most recently deleted files that are remembered. Older ones are forgotten in bulk when there are twice as
-/// many.
+/// Number of recent deletions that are retained. When the list reaches twice this size, the older half is dropped.
 const REMEMBERED_DELETIONS: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

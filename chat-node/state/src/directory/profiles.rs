@@ -208,7 +208,8 @@ fn fold_name(name: &str) -> String {
     folded.nfd().collect()
 }
 
-/// Returns the folded name from the start of each of its first words. Each Chinese character counts as a word.
+/// Returns the suffixes of the folded name that start at each of its first words, such as `ann lee` and `lee`. Each
+/// Chinese character counts as a word.
 fn search_keys(name: &str) -> Vec<Arc<str>> {
     let is_separator = |char: char| char == ' ' || char == '・' || char.is_ascii_punctuation();
     let is_ideograph = |char: char| matches!(char, '\u{3400}'..='\u{9fff}' | '\u{20000}'..='\u{3ffff}');

@@ -165,7 +165,8 @@ pub(super) fn require_founder_capacity(
 pub(super) fn require_shard_capacity(room: &RoomView, name: &str) -> Result<(), String> {
     if room.replicas.shard(room.replicas.shard_of(name)).is_at_registration_limit() {
         return Err(format!(
-            "The shard that stores {name} has reached its limit of {MAX_REGISTERED_CHANNELS} registered channels."
+            "The shard that stores {name} has reached its limit of {MAX_REGISTERED_CHANNELS} registered channels. \
+             Archive or drop channels that are no longer needed."
         ));
     }
     Ok(())

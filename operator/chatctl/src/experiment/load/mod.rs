@@ -111,7 +111,7 @@ fn parse_stages(spec: &api::Load, path: &str) -> Result<Recording> {
 }
 
 impl Load {
-    /// Parses a load. Error messages refer to it as `path`, such as `{path}s[1]`.
+    /// Parses a load. `path` is the load's location in the manifest, such as `spec.loads[1]`, for error messages.
     pub(crate) fn from_spec(spec: &api::Load, path: &str) -> Result<Self> {
         let api::Load { channel_size, messages_per_second, speed, .. } = *spec;
         ensure!((2..=100).contains(&channel_size), "{path}.channelSize must be between 2 and 100");

@@ -56,7 +56,7 @@ struct Overview {
 
 /// The part of the report that describes one case.
 struct CaseSection<'a> {
-    /// `None` if the experiment is not a study.
+    /// Name of the case. `None` if the experiment is not a study.
     name: Option<&'a str>,
     results: &'a Results,
     charts: Charts<'a>,

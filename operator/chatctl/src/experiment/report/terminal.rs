@@ -144,7 +144,8 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
     };
     ensure!(
         !parts.is_empty(),
-        "nothing to compare: the two experiments have no case in common (one has {}, and the other has {})",
+        "nothing to compare: the two experiments have no case in common (one has {}, and the other has {}). \
+         Give both the same load names and nodeStarts",
         example(before),
         example(after)
     );
@@ -169,7 +170,11 @@ fn overall_comparison(before: &Comparison<'_>, after: &Comparison<'_>) -> String
         rows.push(row(arm.arm, "before", overview::overall_cells(before, earlier)));
         rows.push(row("", "after", overview::overall_cells(after, arm)));
     }
-    let warning = if before.reference == after.reference { "" } else { "\nWarning: the references differ." };
+    let warning = if before.reference == after.reference {
+        ""
+    } else {
+        "\nWarning: the references differ. Set the same spec.reference in both experiments."
+    };
     format!("Over all cases:\n{}{warning}", format_table(&rows))
 }
 

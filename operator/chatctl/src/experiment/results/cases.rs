@@ -25,7 +25,8 @@ pub(crate) struct CaseRecord {
 
 /// The results of one case.
 pub(crate) struct CaseResults<'a> {
-    /// `None` if the experiment is not a study.
+    /// Identifies the case by its name, load and node startup time. `None` if the experiment is not a study, which
+    /// means that it sets neither `loads` nor `nodeStarts`.
     pub(crate) label: Option<&'a CaseLabel>,
     /// The results in the form of an experiment that has only this case.
     pub(crate) results: Cow<'a, Results>,

@@ -43,14 +43,14 @@ pub(crate) struct Medians {
 /// How one arm did in one case.
 #[derive(Clone, Copy)]
 pub(crate) struct Outcome<'a> {
-    /// `None` if the experiment is not a study.
+    /// The case in which the arm ran. `None` if the experiment is not a study.
     pub(crate) case: Option<&'a CaseLabel>,
     pub(crate) arm: &'a str,
     /// See [`pareto::Point::group`].
     pub(crate) group: &'a str,
     pub(crate) medians: Medians,
     pub(crate) meets_objective: bool,
-    /// `None` if an arm of the reference failed or did not run in this case.
+    /// The reference's results in the same case. `None` if an arm of the reference failed or did not run there.
     pub(crate) reference: Option<ReferenceOutcome>,
 }
 

@@ -69,7 +69,8 @@ pub(crate) fn max_csv_decisions(experiment: &Experiment) -> usize {
 }
 
 impl Results {
-    /// Reduces the runs of a study's case that no chart shows to their share of the samples of `run_count` runs.
+    /// Downsamples the runs of `case` that no chart shows, until each run fits the per-run sample limit of an
+    /// experiment with `run_count` runs.
     pub(crate) fn downsample_uncharted_runs(&mut self, case: &str, run_count: usize) {
         let Some(case_results) = self.of_case(case) else { return };
         let front = ParetoFront::from_results(&case_results);

@@ -19,7 +19,7 @@ pub(super) struct Reply {
     /// The `reason` field of the reply, or `Null` if it has none.
     reason: Value,
     pub(super) forecast: Option<PolicyForecast>,
-    /// Describes a part of the reply that was ignored. It is the end of a sentence about the policy.
+    /// Describes a part of the reply that was ignored. The text follows "the policy of arm NAME" in a warning.
     pub(super) problem: Option<String>,
 }
 

@@ -85,7 +85,9 @@ pub(super) fn compare_with_real_runs(measured: &Results) -> Result<SimulationChe
             let fitted =
                 || Some(StartTime::constant(Duration::from_secs_f64(median_startup_seconds(others)?)));
             let case = experiment.cases.iter().find(|case| case.name() == real.case.as_deref());
-            let case = case.context("a run belongs to a case that the experiment does not have")?;
+            let case = case.context(
+                "a run belongs to a case that the experiment does not have: run the experiment again",
+            )?;
             let Some(start_time) = case.start_time_of(arm).or_else(fitted) else { continue };
             let demand = case.load.demand(experiment.seed(real.repeat));
             let trial = Trial {

@@ -17,14 +17,14 @@ const MAX_CASES: usize = 100;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
-    /// `None` if the experiment is not a study.
+    /// Identifies the case in the results. `None` if the experiment is not a study.
     pub(crate) label: Option<CaseLabel>,
     pub(crate) load: Load,
     /// Path of the load in the manifest, such as `spec.loads[1]`.
     pub(crate) load_path: String,
     /// Time at the start of each run that the metrics exclude.
     pub(crate) warm_up_seconds: u64,
-    /// The case's entry of `nodeStarts`.
+    /// Node startup time from `spec.nodeStarts`. `None` if the experiment does not set that field.
     start_time: Option<StartTime>,
 }
 

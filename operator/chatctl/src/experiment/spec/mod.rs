@@ -128,7 +128,7 @@ impl Experiment {
         Self::with_loads(name, spec, loads)
     }
 
-    /// Validates the fields of `spec` other than its loads, which `loads` has in parsed form.
+    /// Builds an experiment from `spec` and its already parsed `loads`. Validates the remaining fields of `spec`.
     fn with_loads(name: String, spec: ChatExperimentSpec, loads: Vec<Load>) -> Result<Self> {
         ensure!(!spec.arms.is_empty(), "spec.arms is empty: an experiment needs at least one arm");
         ensure!((1..=MAX_REPEATS).contains(&spec.repeats), "spec.repeats must be from 1 to {MAX_REPEATS}");

@@ -33,7 +33,7 @@ impl Parameters {
             let Some(sweep_name) = sweep::sweep_name(name) else { continue };
             let first = *first_of_sweep.entry(sweep_name).or_insert(fields);
             for path in fields.keys().chain(first.keys()) {
-                // A sweep with one value shows only in the name.
+                // A field that is swept over a single value is equal in all arms, so only the arm's name reveals it.
                 let field = path.strip_suffix(SECONDS_SUFFIX).unwrap_or(path);
                 let is_in_name = sweep::lists_field(name, path) || sweep::lists_field(name, field);
                 if is_in_name || fields.get(path) != first.get(path) {

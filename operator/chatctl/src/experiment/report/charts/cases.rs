@@ -32,7 +32,7 @@ struct Quantity {
     value: fn(&Outcome<'_>) -> Option<f64>,
     format: NumberFormat,
     axis: Axis,
-    /// Position on the axis of all lower values.
+    /// Lowest value that the axis shows. Smaller values are drawn at this value.
     floor: f64,
     /// Position and legend text of a vertical line.
     guide: (f64, String),

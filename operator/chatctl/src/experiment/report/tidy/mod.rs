@@ -52,7 +52,7 @@ impl TidyTables {
 pub(super) struct TimeSeriesColumns {
     /// The cells that identify the case, each preceded by a comma.
     case_cells: String,
-    /// `None` if the experiment has no warm-up.
+    /// Length of the run's warm-up. `None` if no case has a warm-up, in which case the column is omitted.
     warm_up_seconds: Option<u64>,
 }
 

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 use crate::{
     decision::RecordedDecision,
     interval::IntervalStats,
-    metrics::{MetricsAccumulator, MetricsConfig, Summary},
+    metrics::{MetricsConfig, Summary},
     sample::{Node, Sample, Totals},
     window::{TimeWindow, WindowAccumulator, WindowSummary},
 };
@@ -54,11 +54,8 @@ pub struct Recorder {
     sample_count: usize,
     latest_sample_seconds: f64,
     reconnects: u64,
-    /// The part of the run that [`Recording::summary`] covers.
-    measured: TimeWindow,
-    is_warming_up: bool,
-    warm_up_reconnects: u64,
-    metrics: MetricsAccumulator,
+    /// The metrics for [`Recording::summary`].
+    after_warm_up: WindowAccumulator,
     windows: Vec<WindowAccumulator>,
     samples: Vec<(Totals, NodeConnections)>,
     sample_stats: Vec<IntervalStats>,
@@ -78,10 +75,7 @@ impl Recorder {
             sample_count: 0,
             latest_sample_seconds: 0.0,
             reconnects: 0,
-            measured: TimeWindow { from_seconds: 0, to_seconds: None },
-            is_warming_up: false,
-            warm_up_reconnects: 0,
-            metrics: MetricsAccumulator::default(),
+            after_warm_up: WindowAccumulator::new(TimeWindow::after(0), config),
             windows: Vec::new(),
             samples: Vec::new(),
             sample_stats: Vec::new(),
@@ -102,7 +96,7 @@ impl Recorder {
     /// Excludes the first `seconds` of the run from [`Recording::summary`]. Samples, decisions and time windows
     /// still cover that time. Call this before the first sample is recorded.
     pub fn set_warm_up(&mut self, seconds: u64) {
-        self.measured.from_seconds = seconds;
+        self.after_warm_up = WindowAccumulator::new(TimeWindow::after(seconds), self.config);
     }
 
     /// Also computes the metrics within `window`. Call this before the first sample is recorded.
@@ -115,13 +109,7 @@ impl Recorder {
 
     /// Records the sample for one second. `replicas` is the room's desired replica count.
     pub fn record(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
-        self.is_warming_up = !self.measured.contains_sample(totals.seconds);
-        if self.is_warming_up {
-            self.metrics.skip(&totals, replicas);
-        } else {
-            self.metrics.add(&self.config, &totals, nodes, replicas);
-        }
-        for window in &mut self.windows {
+        for window in self.accumulators() {
             window.add(&totals, nodes, replicas);
         }
         self.starts.record(&totals);
@@ -152,13 +140,11 @@ impl Recorder {
     ///
     /// Call this after each [`Self::record`].
     pub fn record_reconnects(&mut self, total: u64) {
-        for window in &mut self.windows {
-            window.add_reconnects(total.saturating_sub(self.reconnects));
+        let new_reconnects = total.saturating_sub(self.reconnects);
+        for window in self.accumulators() {
+            window.add_reconnects(new_reconnects);
         }
         self.reconnects = self.reconnects.max(total);
-        if self.is_warming_up {
-            self.warm_up_reconnects = self.reconnects;
-        }
     }
 
     /// Records a scaling decision. A decision that leaves the replica count unchanged is ignored.
@@ -176,23 +162,21 @@ impl Recorder {
     ///
     /// Call this at most once per second, after [`Self::record`], whether or not the room scales.
     pub fn record_forecast(&mut self, forecast: &autoscaler::Forecast) {
-        if !self.is_warming_up {
-            self.metrics.add_forecast(forecast);
-        }
-        for window in &mut self.windows {
+        for window in self.accumulators() {
             window.add_forecast(forecast);
         }
     }
 
     /// Ends the recording. `reconnects` is the number of reconnects in the whole run.
-    pub fn finish(self, reconnects: u64) -> Recording {
+    pub fn finish(mut self, reconnects: u64) -> Recording {
+        self.after_warm_up.add_reconnects(reconnects.saturating_sub(self.reconnects));
         let sample = |(index, (totals, nodes)): (usize, (Totals, NodeConnections))| Sample {
             totals,
             nodes: nodes.into_iter().collect(),
             interval: self.sample_stats.get(index).copied(),
         };
         Recording {
-            summary: self.metrics.summary(&self.config, reconnects.saturating_sub(self.warm_up_reconnects)),
+            summary: self.after_warm_up.into_summary(),
             windows: self.windows.into_iter().filter_map(WindowAccumulator::finish).collect(),
             samples: self.samples.into_iter().enumerate().map(sample).collect(),
             rows: self.rows,
@@ -201,6 +185,10 @@ impl Recorder {
             decisions: self.decisions,
             decision_count: self.decision_count,
         }
+    }
+
+    fn accumulators(&mut self) -> impl Iterator<Item = &mut WindowAccumulator> {
+        std::iter::once(&mut self.after_warm_up).chain(&mut self.windows)
     }
 }
 

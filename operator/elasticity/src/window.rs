@@ -26,10 +26,15 @@ pub struct WindowSummary {
 }
 
 impl TimeWindow {
+    /// Returns the window from `seconds` until the end of the run.
+    pub const fn after(seconds: u64) -> Self {
+        Self { from_seconds: seconds, to_seconds: None }
+    }
+
     /// Returns whether the sample that was taken at `seconds` belongs to this window.
     ///
     /// A sample covers the preceding second. Its time is rounded, because real samples are slightly late.
-    pub(crate) fn contains_sample(&self, seconds: f64) -> bool {
+    pub fn contains_sample(&self, seconds: f64) -> bool {
         let end = seconds.round() as u64;
         end > self.from_seconds && self.to_seconds.is_none_or(|to| end <= to)
     }
@@ -77,9 +82,12 @@ impl WindowAccumulator {
         }
     }
 
+    pub(crate) fn into_summary(self) -> Summary {
+        self.metrics.summary(&self.config, self.reconnects)
+    }
+
     /// Returns the metrics, or `None` if the run had no sample in the window.
     pub(crate) fn finish(self) -> Option<WindowSummary> {
-        let summary = self.metrics.summary(&self.config, self.reconnects);
-        self.has_samples.then_some(WindowSummary { window: self.window, summary })
+        self.has_samples.then(|| WindowSummary { window: self.window, summary: self.into_summary() })
     }
 }

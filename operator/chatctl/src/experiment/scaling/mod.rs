@@ -83,7 +83,7 @@ impl Trial<'_> {
 
     pub(crate) fn metrics_config(&self) -> MetricsConfig {
         let slo = self.experiment.spec.slo.as_ref();
-        let measured = TimeWindow { from_seconds: self.case.warm_up_seconds, to_seconds: None };
+        let measured = TimeWindow::after(self.case.warm_up_seconds);
         MetricsConfig {
             capacity: self.arm.capacity,
             has_slo: slo.is_some(),

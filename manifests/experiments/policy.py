@@ -1,4 +1,4 @@
-"""An autoscaling policy for experiments: a buffer of free places, and twice the nodes for a full room."""
+"""An autoscaling policy for experiments: a fixed headroom, and twice the nodes for a full room."""
 
 import json
 import math

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     report::{files, terminal},
-    results::{Results, thresholds},
+    results::{Results, cases::CaseResults, downsampling::SampleBudget, thresholds},
     simulation::tests::{results, simulated},
     spec::{parse, tests::manifest},
 };
@@ -51,7 +51,7 @@ fn each_case_has_the_results_of_an_experiment_with_only_that_case() {
     let cases = study.by_case();
     let names: Vec<_> = cases.iter().map(|case| case.name().unwrap()).collect();
     assert_eq!(names, ["a, start 5s", "a, start 20s (p95 1m)", "b, start 5s", "b, start 20s (p95 1m)"]);
-    let summaries = |results: &Results| results.runs.iter().map(|run| run.summary).collect::<Vec<_>>();
+    let summaries = |case: &CaseResults<'_>| case.runs.iter().map(|run| run.summary).collect::<Vec<_>>();
     for (case, (load, start, warm_up)) in cases.iter().zip([
         (LOW, "{median: 5s}", "0s"),
         (LOW, "{median: 20s, p95: 1m}", "0s"),
@@ -60,7 +60,7 @@ fn each_case_has_the_results_of_an_experiment_with_only_that_case() {
     ]) {
         let (start, warm_up) = (format!("nodeStart: {start}"), format!("warmUp: {warm_up}"));
         let alone = results(&format!("{{{load}}}"), SCALED_ARMS, &[&start, &warm_up, "repeats: 2"]);
-        assert_eq!(summaries(&case.results), summaries(&alone), "{:?}", case.name());
+        assert_eq!(summaries(case), summaries(&alone.by_case()[0]), "{:?}", case.name());
     }
 }
 
@@ -86,18 +86,19 @@ fn the_metrics_exclude_the_warm_up_but_the_time_series_do_not() {
 
 #[test]
 fn arms_are_compared_with_the_front_of_the_reference_in_each_case_and_over_all_cases() {
-    let results = study([LOW, HIGH], FIXED_ARMS, &["reference: fixed"]);
+    // With 9 nodes, clients wait no less than with 4, so that arm is not on the front.
+    let results = study([LOW, HIGH], &FIXED_ARMS.replace("[2, 4]", "[2, 9, 4]"), &["reference: fixed"]);
     let json = results_json(&results);
     let keys = ["case", "arm", "waitingPercent", "meetsObjective", "referenceMeetsObjective"];
     let by_case = columns(&json["byCase"], &keys);
     assert_eq!(by_case[0], json!(["a", "three", 0.0, true, true]));
-    assert_eq!(by_case[3], json!(["b", "three", 25.0, false, true]));
+    assert_eq!(by_case[4], json!(["b", "three", 25.0, false, true]));
     // With the load b, the front runs from 2 nodes with 50% waiting to 4 nodes with none.
     let ratio_in_b = 3.0 / (2.0 + 2.0 * 2_f64.ln() / 500_000_f64.ln());
     let three = &json["overall"][0];
     for (value, expected) in [
         (&json["byCase"][0]["costRatio"], 1.5),
-        (&json["byCase"][3]["costRatio"], ratio_in_b),
+        (&json["byCase"][4]["costRatio"], ratio_in_b),
         (&three["geometricMeanCostRatio"], (1.5 * ratio_in_b).sqrt()),
         (&three["geometricMeanCostMultiple"], (1.5_f64 * 0.75).sqrt()),
     ] {
@@ -165,6 +166,56 @@ fn parameters_and_confidence_intervals_are_columns() {
 }
 
 #[test]
+fn start_times_with_the_same_median_differ_in_a_column() {
+    let results = study([LOW, HIGH], FIXED_ARMS, &["nodeStarts: [{median: 5s}, {median: 5s, p95: 9s}]"]);
+    let json = results_json(&results);
+    for table in ["runs", "byCase"] {
+        let starts = columns(&json[table], &["nodeStartSeconds", "nodeStartP95Seconds"]);
+        assert_eq!([&starts[0], &starts[3]], [&json!([5, 5]), &json!([5, 9])], "{table}");
+    }
+    assert!(file(&results, "samples.csv").contains(",node_start_seconds,node_start_p95_seconds\n"));
+}
+
+#[test]
+fn a_short_load_counts_with_its_own_length_against_the_limit_of_samples_csv() {
+    let week = "start: 1, stages: [{duration: 7d, target: 1}]";
+    let is_downsampled = |loads| {
+        let experiment = parse(&study_manifest(loads, FIXED_ARMS, &[]), Path::new(".")).unwrap();
+        let notes = Results::new(&experiment, SampleBudget::for_all_repeats(&experiment)).notes;
+        notes.concat().contains("samples.csv is downsampled")
+    };
+    assert!(is_downsampled([week, week]) && !is_downsampled([week, LOW]));
+}
+
+#[test]
+fn the_report_gives_the_notes_on_a_load_before_the_results() {
+    let report = file(&study([LOW, r#"csv: "0,5\n10,\n20,9""#], FIXED_ARMS, &[]), "report.html");
+    let (introduction, _) = report.split_once("All cases").unwrap();
+    assert!(introduction.contains("b: 1 gap was filled"), "{introduction}");
+}
+
+#[test]
+fn the_summary_of_real_runs_has_the_latency_and_the_lost_messages_of_each_case() {
+    let mut results = study([LOW, HIGH], FIXED_ARMS, &[]);
+    results.simulated_start_seconds = None;
+    results.runs[3].summary.p99_ms = 77.0;
+    results.runs[3].violations = vec!["lost".to_owned(); 2];
+    let summary = terminal::summary(&results);
+    let row = summary.lines().find(|line| line.contains("77.0 ms")).expect(&summary);
+    assert!(row.starts_with("b ") && row.contains(" three ") && row.ends_with(" 2"), "{summary}");
+}
+
+#[test]
+fn a_comparison_of_studies_warns_if_the_reference_or_the_objective_changed() {
+    let before = study([LOW, HIGH], FIXED_ARMS, &["reference: fixed"]);
+    assert!(!terminal::comparison(&before, &before).unwrap().contains("Warning"));
+    let arms = FIXED_ARMS.replace("[2, 4]", "[2, 5]");
+    let after = study([LOW, HIGH], &arms, &["reference: fixed", "slo: {waitingPercent: 1}"]);
+    let text = terminal::comparison(&before, &after).unwrap();
+    assert!(text.contains("ratios are not comparable") && text.contains("objectives differ"), "{text}");
+}
+
+#[test]
 fn the_files_of_a_study_can_be_regenerated_compared_and_replaced() {
     let (study, out) =
         (study([LOW, HIGH], FIXED_ARMS, &["nodeStarts: [{median: 9s}]"]), tempfile::tempdir().unwrap());
@@ -208,6 +259,8 @@ fn mistakes_in_a_study_are_rejected_with_their_location() {
         (with("reference: HPA"), "no arm or sweep \"HPA\""),
         (with("nodeStart: {median: [15s, 90s]}"), "write nodeStarts"),
         (with("nodeStart: [15s, 90s]"), "write nodeStarts"),
+        (with("nodeStarts: [[15s, 90s]]"), "spec.nodeStarts[0] has a list"),
+        (valid.replace("name: b,", "name: b, scale: [1, 2],"), "one entry in spec.loads for each value"),
         (with("nodeStarts: [15s, 90s]"), "for example nodeStarts"),
         (with("nodeStarts: [{median: 60s}, {median: 1m}]"), "spec.nodeStarts[1] equals an earlier entry"),
         (

@@ -92,6 +92,7 @@ fn parse_stages(spec: &api::Load, path: &str) -> Result<Recording> {
         spec.column.is_none() && spec.from.is_none() && spec.to.is_none(),
         "{path}: column, from and to only apply to a recorded load, so they need file or csv"
     );
+    ensure!(!spec.stages.is_empty(), "{path} has no clients: set one of stages, csv and file");
     let scale = validated_scale(spec, path)?;
     let scaled = |clients: u32| (f64::from(clients) * scale).round() as u32;
     let stage = |(index, stage): (usize, &api::Stage)| {
@@ -219,6 +220,7 @@ mod tests {
         let stages = json!([{"duration": "1s", "target": 1}]);
         for (load, cause) in [
             (json!({"csv": "0,0\n9,0"}), "always 0"),
+            (json!({"start": 5}), "set one of stages, csv and file"),
             (json!({"stages": stages, "from": "1h"}), "need file or csv"),
             (json!({"stages": stages, "scale": 0}), "above 0"),
             (json!({"stages": stages, "messagesPerSecond": 0}), "between 0.001 and 3"),

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 
 use self::environment::Environment;
 use crate::experiment::{
-    results::{FailedRun, Results, downsampling},
+    results::{FailedRun, Results, downsampling::SampleBudget},
     scaling::{DEFAULT_START_TIME, Trial, policy_process::PolicyFailed},
     signals::ShutdownSignals,
     spec::{Experiment, case::in_case},
@@ -31,15 +31,19 @@ async fn run_all(
         .cases
         .iter()
         .flat_map(|case| (1..=experiment.spec.repeats).map(move |repeat| (case, repeat)));
+    // Check all loads first, so that a study does not fail after hours.
+    let peak_clients =
+        rounds.clone().map(|(case, repeat)| case.load.demand(experiment.seed(repeat)).peak_clients());
+    let clients = peak_clients.max().unwrap_or_default();
+    let max_clients = population::raise_open_file_limit(clients);
+    ensure!(
+        max_clients >= clients,
+        "the load has {clients} clients, but the open file limit allows only {max_clients}: raise the limit with `ulimit -n`"
+    );
+    let budget = SampleBudget::for_all_repeats(experiment);
     for (case, repeat) in rounds {
-        let intervals = downsampling::sampling_intervals(experiment, case, experiment.spec.run_count());
+        let intervals = budget.intervals(case);
         let demand = &case.load.demand(experiment.seed(repeat));
-        let clients = demand.peak_clients();
-        let max_clients = population::raise_open_file_limit(clients);
-        ensure!(
-            max_clients >= clients,
-            "the load has {clients} clients, but the open file limit allows only {max_clients}: raise the limit with `ulimit -n`"
-        );
         // Alternate the order between repeats, so that a host that slows down over time does not penalize one
         // arm.
         let mut order: Vec<_> = experiment.arms.iter().collect();

@@ -26,22 +26,25 @@ pub(crate) fn csv(results: &Results) -> String {
             .to_owned();
     text += &TimeSeriesColumns::headings(results);
     text.push('\n');
-    for run in &results.runs {
-        let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
-        let (calendar, _) = results.timing_of(run.case.as_deref());
-        let last_columns = TimeSeriesColumns::of(results, run);
-        for decision in run.decisions.iter().chain(&run.csv_only_decisions) {
-            let RecordedDecision { seconds, from, to, reason, connected, serving, forecast } = decision;
-            let time = calendar.map(|calendar| calendar.rounded_at(*seconds).to_string()).unwrap_or_default();
-            let forecast = forecast_cells(forecast.as_ref(), 1).unwrap_or_default().join(",");
-            let reason = quote_csv_field(reason);
-            text += &format!(
-                "{arm},{repeat},{seconds:.1},{time},{from},{to},{connected},{serving},{forecast},{reason}"
-            );
-            last_columns.end_row(&mut text, *seconds);
+    for case in results.by_case() {
+        let last_columns = TimeSeriesColumns::of(&case);
+        for run in &case.runs {
+            for decision in run.decisions.iter().chain(&run.csv_only_decisions) {
+                text += &csv_cells(run, decision, case.calendar);
+                last_columns.end_row(&mut text, decision.seconds);
+            }
         }
     }
     text
+}
+
+fn csv_cells(run: &Run, decision: &RecordedDecision, calendar: Option<Calendar>) -> String {
+    let RecordedDecision { seconds, from, to, reason, connected, serving, forecast } = decision;
+    let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
+    let time = calendar.map(|calendar| calendar.rounded_at(*seconds).to_string()).unwrap_or_default();
+    let forecast = forecast_cells(forecast.as_ref(), 1).unwrap_or_default().join(",");
+    let reason = quote_csv_field(reason);
+    format!("{arm},{repeat},{seconds:.1},{time},{from},{to},{connected},{serving},{forecast},{reason}")
 }
 
 /// Returns a warning if [`csv`] omits decisions, because the results do not contain all of them.

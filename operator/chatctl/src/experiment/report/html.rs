@@ -58,7 +58,7 @@ struct Overview {
 struct CaseSection<'a> {
     /// Name of the case. `None` if the experiment is not a study.
     name: Option<&'a str>,
-    results: &'a Results,
+    results: &'a CaseResults<'a>,
     charts: Charts<'a>,
     /// Number of arms in the tables. The charts may show fewer arms.
     arm_count: usize,
@@ -101,10 +101,10 @@ pub(crate) fn render(results: &Results, file_warning: Option<&str>) -> Result<Re
     warnings.extend(thresholds::check(results).err().map(|error| format!("Failed: {error}.")));
     warnings.extend(file_warning.map(str::to_owned));
     let cases = results.by_case();
-    let comparison = Comparison::new(results, &cases);
+    let comparison = Comparison::new(results);
     let section = |(index, case)| CaseSection::new(index, case, comparison.as_ref());
     let mut introduction =
-        vec![if results.is_study() { describe_study(results) } else { describe_method(results) }];
+        vec![if results.is_study() { describe_study(results) } else { describe_method(&cases[0]) }];
     introduction.extend(describe_environment(results));
     let report = Report {
         results,
@@ -140,16 +140,13 @@ impl Overview {
 
 impl<'a> CaseSection<'a> {
     fn new(index: usize, case: &'a CaseResults<'a>, comparison: Option<&Comparison<'_>>) -> Result<Self> {
-        let results: &Results = &case.results;
-        let front = ParetoFront::from_results(results);
-        let charts = match case.name() {
-            Some(name) => Charts::render_case(results, &front, index + 1, name)?,
-            None => Charts::render(results, &front)?,
-        };
+        let results = case.results;
+        let front = ParetoFront::of(case);
+        let charts = Charts::render(case, &front, index + 1)?;
         let tables = SUMMARY_TABLES.iter().chain([&DETAIL_TABLE]);
         Ok(Self {
             name: case.name(),
-            results,
+            results: case,
             charts,
             arm_count: front.points.len(),
             recommendations: front.recommendations(),

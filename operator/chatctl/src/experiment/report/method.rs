@@ -3,7 +3,7 @@
 use api::InitialState;
 use contract::duration::Span;
 
-use crate::experiment::results::{Results, Run, conditions::RunConditions};
+use crate::experiment::results::{Results, Run, cases::CaseResults, conditions::RunConditions};
 
 /// Returns a paragraph that describes the extent of a study.
 pub(super) fn describe_study(results: &Results) -> String {
@@ -19,10 +19,11 @@ pub(super) fn describe_study(results: &Results) -> String {
     )
 }
 
-/// Returns a paragraph that describes how the experiment was run.
-pub(super) fn describe_method(results: &Results) -> String {
+/// Returns a paragraph that describes how one case was run.
+pub(super) fn describe_method(case: &CaseResults<'_>) -> String {
+    let results = case.results;
     let spec = &results.experiment;
-    let repeats = results.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
+    let repeats = case.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
     let statistics = match repeats {
         ..=1 => "Each arm ran once.".to_owned(),
         2..6 => format!(
@@ -37,16 +38,15 @@ pub(super) fn describe_method(results: &Results) -> String {
         InitialState::Warm => "Rooms started warm, already scaled for the initial load.",
         InitialState::Cold => "Rooms started cold, at their minimum size.",
     };
-    let warm_up = results
-        .warm_up_seconds
-        .map(|seconds| format!(" The metrics exclude a warm-up of {}.", Span::from_secs(seconds)));
-    let sessions = spec.load.as_ref().and_then(|load| load.visits.as_ref()).map(|visits| {
+    let warm_up = (case.warm_up_seconds > 0)
+        .then(|| format!(" The metrics exclude a warm-up of {}.", Span::from_secs(case.warm_up_seconds)));
+    let sessions = case.load.and_then(|load| load.visits.as_ref()).map(|visits| {
         format!(
             " Clients arrived at random (a Poisson process), with a mean session length of {}. Random seeds start at {}.",
             visits.stay.0, spec.seed
         )
     });
-    let startup_time = match (&spec.node_start, results.simulated_start_seconds) {
+    let startup_time = match (case.node_start, results.simulated_start_seconds) {
         (Some(api::NodeStartupTime { median, p95: Some(p95) }), _) => {
             Some(format!("{} (median; 95th percentile {})", median.0, p95.0))
         }
@@ -66,8 +66,13 @@ pub(super) fn describe_method(results: &Results) -> String {
     let method = if results.is_simulated() {
         concat!("The runs were simulated by chatctl ", env!("CARGO_PKG_VERSION"), ".").to_owned()
     } else {
-        let cpu =
-            results.runs.iter().flat_map(Run::totals).map(|totals| totals.clients_cpu).fold(0.0, f64::max);
+        let cpu = case
+            .runs
+            .iter()
+            .copied()
+            .flat_map(Run::totals)
+            .map(|totals| totals.clients_cpu)
+            .fold(0.0, f64::max);
         format!(
             "The arms ran one after another under the same client load. The load generator used up to {cpu:.1} of {} CPU cores.",
             results.cores

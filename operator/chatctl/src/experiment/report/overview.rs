@@ -3,7 +3,6 @@
 use crate::experiment::{
     metrics::{COST_MULTIPLE, RECONNECTS, WAITING, number_format::NumberFormat},
     results::comparison::{Comparison, Outcome, Overall},
-    spec::sweep,
 };
 
 /// Format of a cost ratio. Ratios are close to 1, so they have one more decimal than "cost / ideal".
@@ -19,7 +18,7 @@ pub(super) struct TextTable {
 /// Explains the columns of the tables.
 pub(super) fn legend(comparison: &Comparison<'_>) -> String {
     let Comparison { reference, max_waiting_percent, .. } = comparison;
-    let is_sweep = comparison.overall.iter().any(|arm| sweep::sweep_name(arm.arm) == Some(reference));
+    let is_sweep = comparison.reference_arms().iter().any(|arm| arm != reference);
     let ratio = if is_sweep {
         format!(
             "The reference is the sweep {reference}. The ratio is an arm's cost divided by the cost on the sweep's Pareto \
@@ -27,7 +26,8 @@ pub(super) fn legend(comparison: &Comparison<'_>) -> String {
         )
     } else {
         format!(
-            "The reference is the arm {reference}. The ratio is an arm's cost divided by the cost of that arm."
+            "The reference is the arm {reference}. The ratio is an arm's cost divided by the reference's cost, \
+             regardless of their waiting."
         )
     };
     format!(

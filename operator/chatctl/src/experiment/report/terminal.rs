@@ -10,8 +10,9 @@ use crate::experiment::{
     metrics::{COST, RECONNECTS, WAITING},
     results::{
         ArmRuns, Results,
+        cases::CaseResults,
         comparison::{Comparison, Outcome},
-        pareto::{MAX_HIGHLIGHTED_ARMS, MAX_OVERLAID_ARMS, ParetoFront, Recommendation},
+        pareto::{MAX_HIGHLIGHTED_ARMS, MAX_OVERLAID_ARMS, ParetoFront, Point, Recommendation},
         warnings,
     },
 };
@@ -49,11 +50,14 @@ fn summary_tables(leading_headings: &[&str], rows: &[(Vec<&str>, &Results, &ArmR
 
 /// Formats the results for the terminal: the tables of the experiment or study, followed by notes and warnings.
 pub(crate) fn summary(results: &Results) -> String {
-    // A study of one case has nothing to summarize over cases, so it is shown like any other experiment.
-    let cases = results.by_case();
-    let only_case = cases.first().filter(|_| results.cases.len() <= 1);
-    let mut parts = only_case.map(|case| single_case_parts(&case.results)).unwrap_or_default();
-    if let Some(comparison) = Comparison::new(results, &cases) {
+    let mut parts = match &results.by_case()[..] {
+        // A study of one case has nothing to summarize over cases, so it is shown like any other experiment.
+        [case] if results.cases.len() <= 1 => single_case_parts(case),
+        // The comparison has neither latencies nor lost messages, which only real runs measure.
+        cases if !results.is_simulated() => vec![metrics_by_case(cases)],
+        _ => Vec::new(),
+    };
+    if let Some(comparison) = Comparison::new(results) {
         parts.extend(comparison_parts(&comparison));
     }
     parts.push([results.notes.clone(), warnings::run_warnings(results)].concat().join("\n"));
@@ -61,37 +65,51 @@ pub(crate) fn summary(results: &Results) -> String {
     parts.join("\n\n")
 }
 
+/// Formats the tables of metrics, with a row for each case and arm.
+fn metrics_by_case(cases: &[CaseResults<'_>]) -> String {
+    let fronts: Vec<_> = cases.iter().map(ParetoFront::of).collect();
+    let mut rows = Vec::new();
+    for (case, front) in cases.iter().zip(&fronts) {
+        for Point { runs, .. } in front.points_to_display() {
+            rows.push((vec![case.name().unwrap_or_default(), &*runs.arm.name], case.results, runs));
+        }
+    }
+    summary_tables(&["case", "arm"], &rows)
+}
+
 /// Formats the comparison with the reference: first in each case, then over all cases.
 fn comparison_parts(comparison: &Comparison<'_>) -> Vec<String> {
-    let arms = comparison.best_arms(MAX_HIGHLIGHTED_ARMS);
+    let listed_arms = comparison.best_arms(MAX_HIGHLIGHTED_ARMS);
+    let mut omission = (listed_arms.len() < comparison.overall.len()).then_some("are shown");
     let mut tables: Vec<TextTable> = if comparison.case_count == 1 {
         let case = comparison.outcomes.first().and_then(Outcome::case_name);
-        vec![overview::case_table(comparison, case, |name| arms.iter().any(|arm| arm.arm == name))]
+        vec![overview::case_table(comparison, case, |name| listed_arms.iter().any(|arm| arm.arm == name))]
     } else {
-        comparison
-            .best_arms(MAX_OVERLAID_ARMS)
-            .iter()
-            .map(|arm| overview::arm_table(comparison, arm.arm))
-            .collect()
+        let detailed_arms = comparison.best_arms(MAX_OVERLAID_ARMS);
+        if detailed_arms.len() < comparison.overall.len() {
+            omission.get_or_insert("have their own table");
+        }
+        detailed_arms.iter().map(|arm| overview::arm_table(comparison, arm.arm)).collect()
     };
-    tables.extend(overview::overall_tables(comparison, &arms));
+    tables.extend(overview::overall_tables(comparison, &listed_arms));
     let mut parts: Vec<String> =
         tables.iter().map(|TextTable { title, rows }| format!("{title}:\n{}", format_table(rows))).collect();
-    if comparison.overall.len() > MAX_OVERLAID_ARMS {
-        parts.push(format!(
-            "Some tables may show only the first arm and the best arm of each group. The report, by-case.csv and \
-             overall.csv list all {} arms.",
+    parts.extend(omission.map(|predicate| {
+        format!(
+            "Only the first arm and the best arm of each group {predicate}. The report, by-case.csv and overall.csv \
+             list all {} arms.",
             comparison.overall.len()
-        ));
-    }
+        )
+    }));
     parts.push(overview::legend(comparison));
     parts
 }
 
 /// Formats the results of one case: tables of metrics, differences from the baseline, and recommendations. The
 /// baseline is the experiment's first arm.
-fn single_case_parts(results: &Results) -> Vec<String> {
-    let front = ParetoFront::from_results(results);
+fn single_case_parts(case: &CaseResults<'_>) -> Vec<String> {
+    let results = case.results;
+    let front = ParetoFront::of(case);
     let shown = front.points_to_display();
     let rows: Vec<_> =
         shown.iter().map(|point| (vec![&*point.runs.arm.name], results, &point.runs)).collect();
@@ -134,7 +152,7 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
     for case in &later {
         let Some(earlier) = earlier.iter().find(|earlier| earlier.name() == case.name()) else { continue };
         let heading = case.name().map(|name| format!("Case {name}:\n")).unwrap_or_default();
-        parts.push(heading + &case_comparison(&earlier.results, &case.results)?);
+        parts.push(heading + &case_comparison(earlier, case)?);
     }
     let example = |results: &Results| {
         results
@@ -152,9 +170,7 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
     let is_complete = parts.len() == earlier.len() && parts.len() == later.len();
     if !is_complete {
         parts.push("Warning: some cases are in only one of the experiments, so they are omitted, as is the comparison over all cases.".to_owned());
-    } else if let Some((earlier, later)) =
-        Comparison::new(before, &earlier).zip(Comparison::new(after, &later))
-    {
+    } else if let Some((earlier, later)) = Comparison::new(before).zip(Comparison::new(after)) {
         parts.push(overall_comparison(&earlier, &later));
     }
     Ok(parts.join("\n\n"))
@@ -170,21 +186,27 @@ fn overall_comparison(before: &Comparison<'_>, after: &Comparison<'_>) -> String
         rows.push(row(arm.arm, "before", overview::overall_cells(before, earlier)));
         rows.push(row("", "after", overview::overall_cells(after, arm)));
     }
-    let warning = if before.reference == after.reference {
-        ""
-    } else {
-        "\nWarning: the references differ. Set the same spec.reference in both experiments."
-    };
-    format!("Over all cases:\n{}{warning}", format_table(&rows))
+    let mut text = format!("Over all cases:\n{}", format_table(&rows));
+    if before.reference_arms() != after.reference_arms() {
+        text += "\nWarning: the references consist of different arms, so the ratios are not comparable. Use the same \
+                 spec.reference, with the same arms, in both experiments.";
+    }
+    if before.max_waiting_percent != after.max_waiting_percent {
+        text += "\nWarning: the objectives differ. Set the same spec.slo.waitingPercent in both experiments.";
+    }
+    text
 }
 
-fn case_comparison(before: &Results, after: &Results) -> Result<String> {
+fn case_comparison(before: &CaseResults<'_>, after: &CaseResults<'_>) -> Result<String> {
     let mut rows = Vec::new();
     let (earlier, later) = (before.by_arm(), after.by_arm());
     for runs in &later {
         let name = &runs.arm.name;
         let Some(earlier) = earlier.iter().find(|earlier| earlier.arm.name == *name) else { continue };
-        rows.extend([(vec![&**name, "before"], before, earlier), (vec!["", "after"], after, runs)]);
+        rows.extend([
+            (vec![&**name, "before"], before.results, earlier),
+            (vec!["", "after"], after.results, runs),
+        ]);
     }
     let example =
         |all: &[ArmRuns<'_>]| all.first().map_or("none".to_owned(), |runs| format!("{:?}", runs.arm.name));
@@ -201,11 +223,11 @@ fn case_comparison(before: &Results, after: &Results) -> Result<String> {
         .join("\n"))
 }
 
-fn comparability_warnings(before: &Results, after: &Results) -> Vec<String> {
+fn comparability_warnings(earlier: &CaseResults<'_>, later: &CaseResults<'_>) -> Vec<String> {
+    let (before, after) = (earlier.results, later.results);
     let begin = |results: &Results| format!("{:?}", results.begin).to_lowercase();
     let (one, other) = (&before.experiment, &after.experiment);
-    let starts =
-        [before, after].map(|results| (results.simulated_start_seconds, &results.experiment.node_start));
+    let starts = [earlier, later].map(|case| (case.results.simulated_start_seconds, case.node_start));
     let is_mixed = before.is_simulated() != after.is_simulated();
     let is_legacy_format = |results: &Results| results.runs.iter().all(|run| run.seed.is_none());
     let differences = [
@@ -215,8 +237,8 @@ fn comparability_warnings(before: &Results, after: &Results) -> Vec<String> {
         ),
         (is_mixed, "one experiment was simulated, and the other used real nodes".to_owned()),
         (!is_mixed && starts[0] != starts[1], "the node startup times differ".to_owned()),
-        (one.load != other.load, "the loads differ".to_owned()),
-        (before.warm_up_seconds != after.warm_up_seconds, "the warm-ups differ".to_owned()),
+        (earlier.load != later.load, "the loads differ".to_owned()),
+        (earlier.warm_up_seconds != later.warm_up_seconds, "the warm-ups differ".to_owned()),
         (one.faults != other.faults, "the faults differ".to_owned()),
         (
             is_legacy_format(before) != is_legacy_format(after)

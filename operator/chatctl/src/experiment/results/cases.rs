@@ -1,13 +1,12 @@
 //! Splits the results of a study by case, so that each case can be evaluated like an experiment with one load.
 
-use std::borrow::Cow;
-
+use api::NodeStartupTime;
 use serde::{Deserialize, Serialize};
 
-use super::Results;
+use super::{ArmRuns, Results, Run};
 use crate::experiment::{
     load::calendar::Calendar,
-    spec::case::{Case, CaseLabel, single_case_spec},
+    spec::case::{Case, CaseLabel},
 };
 
 /// A case of a study, as stored in `results.json`.
@@ -23,13 +22,20 @@ pub(crate) struct CaseRecord {
     pub(crate) calendar: Option<Calendar>,
 }
 
-/// The results of one case.
+/// A view of the runs and the settings of one case.
 pub(crate) struct CaseResults<'a> {
+    /// The results of the whole experiment, including its other cases.
+    pub(crate) results: &'a Results,
     /// Identifies the case by its name, load and node startup time. `None` if the experiment is not a study, which
     /// means that it sets neither `loads` nor `nodeStarts`.
     pub(crate) label: Option<&'a CaseLabel>,
-    /// The results in the form of an experiment that has only this case.
-    pub(crate) results: Cow<'a, Results>,
+    pub(crate) load: Option<&'a api::Load>,
+    pub(crate) node_start: Option<&'a NodeStartupTime>,
+    /// The dates of the load. `None` if the load has no dates.
+    pub(crate) calendar: Option<Calendar>,
+    /// Time at the start of each run that the metrics exclude.
+    pub(crate) warm_up_seconds: u64,
+    pub(crate) runs: Vec<&'a Run>,
 }
 
 impl CaseRecord {
@@ -44,6 +50,18 @@ impl<'a> CaseResults<'a> {
     pub(crate) fn name(&self) -> Option<&'a str> {
         self.label.map(|label| &*label.name)
     }
+
+    /// Groups the runs by arm, in the order of the manifest. Arms without runs are omitted.
+    pub(crate) fn by_arm(&self) -> Vec<ArmRuns<'a>> {
+        let runs_of = |arm: &api::Arm| self.runs.iter().copied().filter(|run| run.arm == arm.name).collect();
+        let arms = self.results.experiment.arms.iter();
+        arms.map(|arm| ArmRuns { arm, all: runs_of(arm) }).filter(|runs| !runs.all.is_empty()).collect()
+    }
+
+    /// Returns whether a run of `arm` failed in this case.
+    pub(crate) fn has_failed(&self, arm: &str) -> bool {
+        self.results.failed.iter().any(|failed| failed.case.as_deref() == self.name() && failed.arm == arm)
+    }
 }
 
 impl Results {
@@ -51,53 +69,39 @@ impl Results {
         !self.cases.is_empty()
     }
 
-    /// Returns the results of each case. Cases of a study that have no runs are omitted.
+    /// Returns the results of each case. An experiment that is not a study has exactly one case. Cases of a study
+    /// that have no runs are omitted.
     pub(crate) fn by_case(&self) -> Vec<CaseResults<'_>> {
-        if !self.is_study() {
-            return vec![CaseResults { label: None, results: Cow::Borrowed(self) }];
+        if self.is_study() {
+            return self.cases.iter().filter_map(|record| self.of_case(&record.label.name)).collect();
         }
-        let case = |record: &CaseRecord| self.of_case(&record.label.name);
-        let all = self.cases.iter().filter_map(|record| {
-            Some(CaseResults { label: Some(&record.label), results: Cow::Owned(case(record)?) })
-        });
-        all.collect()
+        vec![CaseResults {
+            results: self,
+            label: None,
+            load: self.experiment.load.as_ref(),
+            node_start: self.experiment.node_start.as_ref(),
+            calendar: self.calendar,
+            warm_up_seconds: self.warm_up_seconds.unwrap_or_default(),
+            runs: self.runs.iter().collect(),
+        }]
     }
 
-    /// Returns the results of one case of a study, without the notes about the whole study. Returns `None` if the
-    /// case has no runs.
-    pub(super) fn of_case(&self, name: &str) -> Option<Self> {
+    /// Returns the results of one case of a study, or `None` if the case has no runs.
+    pub(super) fn of_case(&self, name: &str) -> Option<CaseResults<'_>> {
         let (index, record) = self.cases.iter().enumerate().find(|(_, record)| record.label.name == name)?;
-        let runs: Vec<_> =
-            self.runs.iter().filter(|run| run.case.as_deref() == Some(name)).cloned().collect();
-        (!runs.is_empty()).then(|| Self {
-            format: self.format,
-            name: self.name.clone(),
-            experiment: single_case_spec(&self.experiment, index),
-            begin: self.begin,
+        let spec = &self.experiment;
+        // The cases of each load go through `nodeStarts` in order.
+        let listed_start = spec.node_starts.iter().cycle().nth(index);
+        let case = CaseResults {
+            results: self,
+            label: Some(&record.label),
+            load: spec.all_loads().find(|load| load.name == record.label.load),
+            node_start: listed_start.or(spec.node_start.as_ref()),
             calendar: record.calendar,
-            warm_up_seconds: Some(record.warm_up_seconds).filter(|seconds| *seconds > 0),
-            cases: Vec::new(),
-            simulated_start_seconds: self.simulated_start_seconds,
-            check: None,
-            cores: self.cores,
-            notes: Vec::new(),
-            failed: self
-                .failed
-                .iter()
-                .filter(|failed| failed.case.as_deref() == Some(name))
-                .cloned()
-                .collect(),
-            runs,
-        })
-    }
-
-    /// Returns the dates and the warm-up, in seconds, of the case with the given name. The name is `None` if the
-    /// experiment is not a study.
-    pub(crate) fn timing_of(&self, case: Option<&str>) -> (Option<Calendar>, u64) {
-        match self.cases.iter().find(|record| Some(&*record.label.name) == case) {
-            Some(record) => (record.calendar, record.warm_up_seconds),
-            None => (self.calendar, self.warm_up_seconds.unwrap_or_default()),
-        }
+            warm_up_seconds: record.warm_up_seconds,
+            runs: self.runs.iter().filter(|run| run.case.as_deref() == Some(name)).collect(),
+        };
+        (!case.runs.is_empty()).then_some(case)
     }
 
     pub(crate) fn has_warm_up(&self) -> bool {

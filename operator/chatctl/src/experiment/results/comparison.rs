@@ -10,7 +10,7 @@ use elasticity::statistics::geometric_mean;
 use super::{
     Results,
     cases::CaseResults,
-    pareto::{self, MIN_RESOLVED_WAITING_PERCENT, ParetoFront},
+    pareto::{self, MIN_RESOLVED_WAITING_PERCENT, ParetoFront, Point},
 };
 use crate::experiment::{
     metrics::{COST_MULTIPLE, RECONNECTS},
@@ -40,7 +40,7 @@ pub(crate) struct Medians {
     pub(crate) reconnects: Option<f64>,
 }
 
-/// How one arm did in one case.
+/// The results of one arm in one case.
 #[derive(Clone, Copy)]
 pub(crate) struct Outcome<'a> {
     /// The case in which the arm ran. `None` if the experiment is not a study.
@@ -54,7 +54,7 @@ pub(crate) struct Outcome<'a> {
     pub(crate) reference: Option<ReferenceOutcome>,
 }
 
-/// How the reference did in the case of an [`Outcome`].
+/// The results of the reference in the case of an [`Outcome`].
 #[derive(Clone, Copy)]
 pub(crate) struct ReferenceOutcome {
     /// The point of the Pareto front that the outcome is compared with.
@@ -64,7 +64,7 @@ pub(crate) struct ReferenceOutcome {
     pub(crate) least_waiting: f64,
 }
 
-/// How one arm did over all cases.
+/// The results of one arm over all cases.
 pub(crate) struct Overall<'a> {
     pub(crate) arm: &'a str,
     pub(crate) group: &'a str,
@@ -101,19 +101,24 @@ impl<'a> Outcome<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    /// Compares the arms in `cases`, which are the cases of `results`. Returns `None` if the experiment is not a study
-    /// and sets no reference.
-    pub(crate) fn new(results: &'a Results, cases: &'a [CaseResults<'a>]) -> Option<Self> {
+    /// Returns `None` if the experiment is not a study and sets no reference.
+    pub(crate) fn new(results: &'a Results) -> Option<Self> {
         let spec = &results.experiment;
         if !results.is_study() && spec.reference.is_none() {
             return None;
         }
         let first_arm = &spec.arms.first()?.name;
         let reference = spec.reference.as_deref().or(sweep::sweep_name(first_arm)).unwrap_or(first_arm);
-        let outcomes: Vec<_> = cases.iter().flat_map(|case| outcomes_in(case, reference)).collect();
+        let outcomes: Vec<_> =
+            results.by_case().iter().flat_map(|case| outcomes_in(case, reference)).collect();
         let overall = spec.arms.iter().filter_map(|arm| Overall::of(&arm.name, &outcomes)).collect();
         let max_waiting_percent = pareto::max_waiting_percent(spec);
         Some(Self { reference, max_waiting_percent, case_count: spec.case_count(), outcomes, overall })
+    }
+
+    /// Returns the names of the reference's arms that have an outcome.
+    pub(crate) fn reference_arms(&self) -> BTreeSet<&'a str> {
+        self.overall.iter().map(|arm| arm.arm).filter(|arm| sweep::refers_to(self.reference, arm)).collect()
     }
 
     pub(crate) fn outcomes_of(&self, arm: &str) -> impl Iterator<Item = &Outcome<'a>> {
@@ -174,53 +179,38 @@ impl<'a> Overall<'a> {
     }
 }
 
-fn outcomes_in<'a>(case: &'a CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> {
-    let results: &Results = &case.results;
-    let ParetoFront { points, max_waiting_percent } = ParetoFront::from_results(results);
-    let mut outcomes = Vec::new();
-    for point in points.iter().filter(|point| !point.has_failed) {
-        let medians = Medians {
-            waiting: point.waiting,
-            cost: point.cost,
-            cost_multiple: COST_MULTIPLE.median(results, &point.runs),
-            reconnects: RECONNECTS.median(results, &point.runs),
-        };
-        outcomes.push(Outcome {
-            case: case.label,
-            arm: &point.runs.arm.name,
-            group: point.group,
-            medians,
-            meets_objective: point.waiting <= max_waiting_percent,
-            reference: None,
-        });
-    }
-    let reference_arms: Vec<Medians> = outcomes
-        .iter()
-        .filter(|outcome| sweep::refers_to(reference, outcome.arm))
-        .map(|outcome| outcome.medians)
-        .collect();
-    let expected =
-        results.experiment.arms.iter().filter(|arm| sweep::refers_to(reference, &arm.name)).count();
-    // The front of only some of the arms would make the other arms look better than they are.
-    if reference_arms.len() < expected {
-        return outcomes;
-    }
-    let front = pareto_front(reference_arms);
-    let Some(least_waiting) = front.last().map(|arm| arm.waiting) else { return outcomes };
-    let cheapest_within_objective = front.iter().find(|arm| arm.waiting <= max_waiting_percent).copied();
-    for outcome in &mut outcomes {
-        let at_same_waiting = interpolate(&front, outcome.medians.waiting);
-        outcome.reference =
-            Some(ReferenceOutcome { at_same_waiting, cheapest_within_objective, least_waiting });
-    }
-    outcomes
-}
-
-/// Returns the arms for which no other arm has both lower cost and less waiting, by ascending cost.
-fn pareto_front(mut arms: Vec<Medians>) -> Vec<Medians> {
-    arms.sort_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)));
-    arms.dedup_by(|dearer, cheaper| dearer.waiting >= cheaper.waiting);
-    arms
+fn outcomes_in<'a>(case: &CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> {
+    let results = case.results;
+    let ParetoFront { mut points, max_waiting_percent } = ParetoFront::of(case);
+    points.retain(|point| !point.has_failed);
+    let medians = |point: &Point<'_>| Medians {
+        waiting: point.waiting,
+        cost: point.cost,
+        cost_multiple: COST_MULTIPLE.median(results, &point.runs),
+        reconnects: RECONNECTS.median(results, &point.runs),
+    };
+    let is_reference = |arm: &api::Arm| sweep::refers_to(reference, &arm.name);
+    let reference_points = points.iter().filter(|point| is_reference(point.runs.arm));
+    let reference_arm_count = results.experiment.arms.iter().filter(|arm| is_reference(arm)).count();
+    // The front of only some of the reference's arms would make the other arms look better than they are.
+    let is_reference_complete = reference_points.clone().count() == reference_arm_count;
+    let front: Vec<Medians> = pareto::non_dominated(reference_points).into_iter().map(medians).collect();
+    let reference_outcome = |waiting: f64| {
+        Some(ReferenceOutcome {
+            least_waiting: front.last().filter(|_| is_reference_complete)?.waiting,
+            at_same_waiting: interpolate(&front, waiting),
+            cheapest_within_objective: front.iter().find(|arm| arm.waiting <= max_waiting_percent).copied(),
+        })
+    };
+    let outcome = |point: &Point<'a>| Outcome {
+        case: case.label,
+        arm: &point.runs.arm.name,
+        group: point.group,
+        medians: medians(point),
+        meets_objective: point.waiting <= max_waiting_percent,
+        reference: reference_outcome(point.waiting),
+    };
+    points.iter().map(outcome).collect()
 }
 
 /// Returns the point of `front` at `waiting`, or the nearer end of the front if `waiting` is beyond it. `front` must
@@ -230,19 +220,19 @@ fn pareto_front(mut arms: Vec<Medians>) -> Vec<Medians> {
 /// the waiting, not a fixed amount.
 fn interpolate(front: &[Medians], waiting: f64) -> Medians {
     let position = |waiting: f64| waiting.max(MIN_RESOLVED_WAITING_PERCENT).ln();
-    let (cheaper, dearer) = match front.iter().position(|arm| position(arm.waiting) <= position(waiting)) {
+    let (cheaper, costlier) = match front.iter().position(|arm| position(arm.waiting) <= position(waiting)) {
         Some(0) => return front[0],
         Some(index) => (front[index - 1], front[index]),
         None => return front[front.len() - 1],
     };
-    let fraction = (position(waiting) - position(dearer.waiting))
-        / (position(cheaper.waiting) - position(dearer.waiting));
-    let between = |(dearer, cheaper): (f64, f64)| dearer + fraction * (cheaper - dearer);
+    let fraction = (position(waiting) - position(costlier.waiting))
+        / (position(cheaper.waiting) - position(costlier.waiting));
+    let between = |(costlier, cheaper): (f64, f64)| costlier + fraction * (cheaper - costlier);
     Medians {
         waiting,
-        cost: between((dearer.cost, cheaper.cost)),
-        cost_multiple: dearer.cost_multiple.zip(cheaper.cost_multiple).map(between),
-        reconnects: dearer.reconnects.zip(cheaper.reconnects).map(between),
+        cost: between((costlier.cost, cheaper.cost)),
+        cost_multiple: costlier.cost_multiple.zip(cheaper.cost_multiple).map(between),
+        reconnects: costlier.reconnects.zip(cheaper.reconnects).map(between),
     }
 }
 
@@ -251,13 +241,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_front_omits_dominated_arms_and_is_interpolated_between_its_ends() {
+    fn the_front_is_interpolated_between_its_ends() {
         let arm = |(waiting, cost)| Medians { waiting, cost, cost_multiple: None, reconnects: None };
-        let front = pareto_front([(0.01, 200.0), (0.1, 900.0), (2.0, 150.0), (1.0, 100.0)].map(arm).into());
+        let front = [(1.0, 100.0), (0.01, 200.0)].map(arm);
         for (waiting, cost) in [(50.0, 100.0), (1.0, 100.0), (0.1, 150.0), (0.01, 200.0), (0.0, 200.0)] {
             assert!((interpolate(&front, waiting).cost - cost).abs() < 1e-9, "{waiting}");
         }
-        let ending_at_zero = pareto_front([(0.01, 100.0), (0.0, 200.0)].map(arm).into());
+        let ending_at_zero = [(0.01, 100.0), (0.0, 200.0)].map(arm);
         assert!((interpolate(&ending_at_zero, 0.001).cost - 150.0).abs() < 1e-9);
         assert_eq!(interpolate(&ending_at_zero, 0.0).cost, 200.0);
     }

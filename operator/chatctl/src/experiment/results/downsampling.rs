@@ -25,33 +25,50 @@ const MAX_CSV_DECISIONS: usize = 2_000_000;
 const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
 const DOWNSAMPLED_ROWS: usize = 200_000;
 
-/// Returns the downsampling intervals, in seconds, for a run of `case`. They keep the result files of an experiment
-/// with `run_count` runs within their size limits.
-pub(crate) fn sampling_intervals(experiment: &Experiment, case: &Case, run_count: usize) -> Intervals {
-    let samples = (case.load.seconds() as usize).div_ceil(samples_per_run(run_count));
-    Intervals { samples, rows: row_interval(experiment, run_count) }
+/// Divides the size limits of the result files among the runs of an experiment.
+#[derive(Clone, Copy)]
+pub(crate) struct SampleBudget {
+    pub(crate) run_count: usize,
+    /// Number of seconds that one row of `samples.csv` covers.
+    pub(super) row_interval: usize,
+    /// Maximum number of runs that get time-series charts in a study.
+    max_charted_runs: usize,
 }
 
-/// Like [`sampling_intervals`], but with enough samples for a chart even in a large study. `case_run_count` is the
-/// number of runs of `case`.
-///
-/// The caller must apply [`Results::downsample_uncharted_runs`] to each case of a study.
-pub(crate) fn chart_intervals(
-    experiment: &Experiment,
-    case: &Case,
-    case_run_count: usize,
-    run_count: usize,
-) -> Intervals {
-    let charted_runs = experiment.cases.len() * experiment.arms.len().min(MAX_OVERLAID_ARMS);
-    let samples = sampling_intervals(experiment, case, case_run_count.max(charted_runs)).samples;
-    Intervals { samples, rows: row_interval(experiment, run_count) }
-}
+impl SampleBudget {
+    /// Creates the budget of an experiment that has `runs_in(case)` runs in each case.
+    pub(crate) fn new(experiment: &Experiment, runs_in: impl Fn(&Case) -> usize) -> Self {
+        let Experiment { cases, arms, .. } = experiment;
+        let seconds: usize = cases.iter().map(|case| case.load.seconds() as usize * runs_in(case)).sum();
+        Self {
+            run_count: cases.iter().map(runs_in).sum(),
+            row_interval: if seconds <= MAX_FULL_RESOLUTION_ROWS {
+                1
+            } else {
+                seconds.div_ceil(DOWNSAMPLED_ROWS)
+            },
+            max_charted_runs: cases.len() * arms.len().min(MAX_OVERLAID_ARMS),
+        }
+    }
 
-/// Returns the number of seconds that one row of `samples.csv` covers.
-pub(super) fn row_interval(experiment: &Experiment, run_count: usize) -> usize {
-    let longest_run = experiment.cases.iter().map(|case| case.load.seconds()).max().unwrap_or_default();
-    let seconds = longest_run as usize * run_count;
-    if seconds <= MAX_FULL_RESOLUTION_ROWS { 1 } else { seconds.div_ceil(DOWNSAMPLED_ROWS) }
+    /// Creates the budget of an experiment that runs all of its repeats in every case.
+    pub(crate) fn for_all_repeats(experiment: &Experiment) -> Self {
+        Self::new(experiment, |_| experiment.arms.len() * experiment.spec.repeats as usize)
+    }
+
+    /// Returns the downsampling intervals, in seconds, for a run of `case`.
+    pub(crate) fn intervals(self, case: &Case) -> Intervals {
+        let samples = (case.load.seconds() as usize).div_ceil(samples_per_run(self.run_count));
+        Intervals { samples, rows: self.row_interval }
+    }
+
+    /// Like [`Self::intervals`], but with enough samples for a chart even in a large study. `case_run_count` is the
+    /// number of runs of `case`.
+    ///
+    /// The caller must apply [`Results::downsample_uncharted_runs`] to each case of a study.
+    pub(crate) fn chart_intervals(self, case: &Case, case_run_count: usize) -> Intervals {
+        Self { run_count: case_run_count.max(self.max_charted_runs), ..self }.intervals(case)
+    }
 }
 
 fn samples_per_run(run_count: usize) -> usize {
@@ -73,11 +90,11 @@ impl Results {
     /// experiment with `run_count` runs.
     pub(crate) fn downsample_uncharted_runs(&mut self, case: &str, run_count: usize) {
         let Some(case_results) = self.of_case(case) else { return };
-        let front = ParetoFront::from_results(&case_results);
-        let charted: Vec<&Run> =
-            front.best_points(MAX_OVERLAID_ARMS).iter().map(|point| point.runs.all[0]).collect();
+        let front = ParetoFront::of(&case_results);
+        let first_runs = front.best_points(MAX_OVERLAID_ARMS).into_iter().map(|point| point.runs.all[0]);
+        let charted: Vec<(String, u32)> = first_runs.map(|run| (run.arm.clone(), run.repeat)).collect();
         for run in self.runs.iter_mut().filter(|run| run.case.as_deref() == Some(case)) {
-            let is_charted = charted.iter().any(|other| (&other.arm, other.repeat) == (&run.arm, run.repeat));
+            let is_charted = charted.iter().any(|(arm, repeat)| *arm == run.arm && *repeat == run.repeat);
             while !is_charted && run.samples.len() > samples_per_run(run_count) {
                 run.halve_samples();
             }

@@ -24,7 +24,10 @@ use elasticity::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::{cases::CaseRecord, conditions::RunConditions, simulation_check::SimulationCheck};
+use self::{
+    cases::CaseRecord, conditions::RunConditions, downsampling::SampleBudget,
+    simulation_check::SimulationCheck,
+};
 use crate::experiment::{
     load::calendar::Calendar,
     scaling::Trial,
@@ -110,6 +113,9 @@ pub(crate) struct Run {
     /// Median of the run's entry of `spec.nodeStarts`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) node_start_seconds: Option<u64>,
+    /// 95th percentile of the run's entry of `spec.nodeStarts`. `None` if no entry sets `p95`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) node_start_p95_seconds: Option<u64>,
     pub(crate) arm: String,
     /// The arm's values of the swept fields. Empty in older result files.
     #[serde(default, skip_serializing_if = "Fields::is_empty")]
@@ -157,7 +163,7 @@ pub(crate) struct Run {
     pub(crate) csv_row_stats: Vec<IntervalStats>,
 }
 
-/// An experiment arm together with all of its completed runs.
+/// An arm together with its completed runs in one case.
 pub(crate) struct ArmRuns<'a> {
     pub(crate) arm: &'a api::Arm,
     pub(crate) all: Vec<&'a Run>,
@@ -181,11 +187,11 @@ impl Trial<'_> {
 }
 
 impl Results {
-    /// Creates the empty results of an experiment that will have `run_count` runs.
-    pub(crate) fn new(experiment: &Experiment, run_count: usize) -> Self {
+    /// Creates the empty results of an experiment.
+    pub(crate) fn new(experiment: &Experiment, budget: SampleBudget) -> Self {
         let mut notes = [experiment.load_notes(), settings_warnings(experiment)].concat();
         let only_case = experiment.cases.first().filter(|case| case.label.is_none());
-        let row_interval = downsampling::row_interval(experiment, run_count);
+        let row_interval = budget.row_interval;
         if row_interval > 1 {
             notes.push(format!(
                 "samples.csv is downsampled to the worst second and the extremes of every {row_interval} s. The metrics still use every second. For full resolution, use fewer or shorter runs."
@@ -219,7 +225,7 @@ impl Results {
             format!(
                 "Warning: the experiment was interrupted after {runs} run(s), and only {} of its {arms} arms completed a run. \
                  The metrics and recommendations cover only those arms.",
-                self.by_arm().len()
+                self.by_case()[0].by_arm().len()
             )
         };
         self.notes.insert(0, note);
@@ -239,16 +245,6 @@ impl Results {
     /// these statistics nor the peak number of nodes.
     pub(crate) fn has_interval_stats(&self) -> bool {
         self.runs.iter().all(|run| run.summary.peak_nodes.is_some())
-    }
-
-    /// Groups the runs by experiment arm, in the order of the manifest. Arms without runs are omitted.
-    ///
-    /// Split a study with [`Self::by_case`] first, because runs of different cases are not repeats of each other.
-    pub(crate) fn by_arm(&self) -> Vec<ArmRuns<'_>> {
-        let arms = self.experiment.arms.iter();
-        arms.map(|arm| ArmRuns { arm, all: self.runs.iter().filter(|run| run.arm == arm.name).collect() })
-            .filter(|runs| !runs.all.is_empty())
-            .collect()
     }
 
     /// Returns an error message if the experiment failed, or `None` if it passed.
@@ -285,7 +281,7 @@ impl FailedRun {
         self.case.as_deref() == case.name() && self.arm == arm.name
     }
 
-    /// Says which arm failed in which case, without the cause.
+    /// Returns a message with the failed arm and its case, but without the cause.
     pub(crate) fn describe(&self) -> String {
         format!("arm {:?} failed{}", self.arm, in_case(self.case.as_deref()))
     }
@@ -302,6 +298,7 @@ impl Run {
             case: label.map(|label| label.name.clone()),
             load: label.and_then(|label| label.load.clone()),
             node_start_seconds: label.and_then(|label| label.node_start_seconds),
+            node_start_p95_seconds: label.and_then(|label| label.node_start_p95_seconds),
             arm: trial.arm.name.clone(),
             parameters: trial.experiment.parameters.of_arm(&trial.arm.name),
             repeat: trial.repeat,

@@ -1,10 +1,12 @@
 //! Computes the Pareto front of cost against client waiting time, and finds the cheapest arms that meet the
 //! objective.
 
+use std::borrow::Borrow;
+
 use api::ChatExperimentSpec;
 use serde_json::json;
 
-use super::{ArmRuns, Results};
+use super::{ArmRuns, cases::CaseResults};
 use crate::experiment::{
     metrics::{COST, WAITING, number_format::NumberFormat},
     spec::{
@@ -52,7 +54,7 @@ struct ConfigSnippet {
     yaml: String,
 }
 
-/// The trade-off between cost and client waiting time across all arms of an experiment.
+/// The trade-off between cost and client waiting time across all arms in one case.
 pub(crate) struct ParetoFront<'a> {
     /// One point for each experiment arm, in the order of the manifest.
     pub(crate) points: Vec<Point<'a>>,
@@ -63,6 +65,16 @@ pub(crate) struct ParetoFront<'a> {
 /// Returns the experiment's objective: the percentage of time that clients may spend waiting for a connection.
 pub(super) fn max_waiting_percent(spec: &ChatExperimentSpec) -> f64 {
     spec.slo.as_ref().and_then(|slo| slo.waiting_percent).unwrap_or(DEFAULT_WAITING_PERCENT)
+}
+
+/// Returns the Pareto front of `points`, by ascending cost: each point has less waiting than all cheaper points.
+pub(super) fn non_dominated<'a, P: Borrow<Point<'a>>>(points: impl Iterator<Item = P>) -> Vec<P> {
+    let cost = |point: &P| Borrow::<Point<'a>>::borrow(point).cost;
+    let waiting = |point: &P| Borrow::<Point<'a>>::borrow(point).waiting;
+    let mut front: Vec<P> = points.collect();
+    front.sort_by(|a, b| cost(a).total_cmp(&cost(b)).then(waiting(a).total_cmp(&waiting(b))));
+    front.dedup_by(|costlier, cheaper| waiting(costlier) >= waiting(cheaper));
+    front
 }
 
 fn scaler_label(arm: Option<&Arm>) -> &'static str {
@@ -101,21 +113,18 @@ impl Point<'_> {
 }
 
 impl<'a> ParetoFront<'a> {
-    pub(crate) fn from_results(results: &'a Results) -> Self {
+    pub(crate) fn of(case: &CaseResults<'a>) -> Self {
+        let results = case.results;
         let point = |runs: ArmRuns<'a>| {
             let (cost, waiting) = (COST.median(results, &runs)?, WAITING.median(results, &runs)?);
             let arm = Arm::from_spec(&results.experiment, runs.arm).ok();
             let group = sweep::sweep_name(&runs.arm.name).unwrap_or_else(|| scaler_label(arm.as_ref()));
-            let has_failed = results.failed.iter().any(|failed| failed.arm == runs.arm.name);
+            let has_failed = case.has_failed(&runs.arm.name);
             Some(Point { runs, cost, waiting, group, is_on_front: false, has_failed, arm })
         };
-        let mut points: Vec<_> = results.by_arm().into_iter().filter_map(point).collect();
-        let mut by_cost: Vec<_> = points.iter_mut().filter(|point| point.is_deployable()).collect();
-        by_cost.sort_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)));
-        let mut min_waiting = f64::INFINITY;
-        for point in by_cost {
-            point.is_on_front = point.waiting < min_waiting;
-            min_waiting = min_waiting.min(point.waiting);
+        let mut points: Vec<_> = case.by_arm().into_iter().filter_map(point).collect();
+        for point in non_dominated(points.iter_mut().filter(|point| point.is_deployable())) {
+            point.is_on_front = true;
         }
         Self { points, max_waiting_percent: max_waiting_percent(&results.experiment) }
     }

@@ -34,16 +34,15 @@ pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
 }
 
 fn violations_in(case: &CaseResults<'_>) -> Vec<String> {
-    let results: &Results = &case.results;
-    let arms = results.by_arm();
+    let arms = case.by_arm();
     let mut violations = Vec::new();
     for runs in &arms {
         let name = &runs.arm.name;
         for threshold in
-            results.experiment.thresholds.iter().filter(|threshold| applies_to_arm(threshold, name))
+            case.results.experiment.thresholds.iter().filter(|threshold| applies_to_arm(threshold, name))
         {
             let base = arms.iter().find(|base| threshold.versus.as_ref() == Some(&base.arm.name));
-            if let Err(violation) = check_arm(results, threshold, runs, base) {
+            if let Err(violation) = check_arm(case, threshold, runs, base) {
                 violations.push(format!(
                     "{} of {name}{}{} {violation}",
                     threshold.figure,
@@ -77,14 +76,14 @@ enum Measurement {
 ///
 /// The error is the end of a sentence about the metric, such as "is 1.03%, above the maximum of 1%".
 fn check_arm(
-    results: &Results,
+    case: &CaseResults<'_>,
     threshold: &Threshold,
     runs: &ArmRuns<'_>,
     base: Option<&ArmRuns<'_>>,
 ) -> Result<(), String> {
     let column = Column::find(&threshold.figure).ok_or("is not a metric of this version of chatctl")?;
     let measurement =
-        measure(results, column, threshold, runs, base).map_err(|cause| format!("has no value ({cause})"))?;
+        measure(case, column, threshold, runs, base).map_err(|cause| format!("has no value ({cause})"))?;
     let (lower, upper) = match measurement {
         Measurement::Median(value) | Measurement::ExactDifference(value) => (value, value),
         Measurement::EstimatedDifference(difference) => (difference.lower, difference.upper),
@@ -114,13 +113,13 @@ fn check_arm(
 
 /// Measures the threshold's metric within its time window. The error says why the metric has no value.
 fn measure(
-    results: &Results,
+    case: &CaseResults<'_>,
     column: &Column,
     threshold: &Threshold,
     runs: &ArmRuns<'_>,
     base: Option<&ArmRuns<'_>>,
 ) -> Result<Measurement, String> {
-    let warm_up_seconds = results.warm_up_seconds.unwrap_or_default();
+    let CaseResults { results, warm_up_seconds, .. } = *case;
     let window = parse_window(threshold, "threshold", warm_up_seconds).map_err(|error| error.to_string())?;
     let restrict = |runs: &ArmRuns<'_>| {
         let restricted: Option<Vec<Run>> = runs.all.iter().map(|run| run.metrics_within(window)).collect();

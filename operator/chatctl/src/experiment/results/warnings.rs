@@ -53,9 +53,10 @@ fn is_disturbed(run: &Run) -> bool {
 fn busy_host_warning(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| is_disturbed(run))?;
     Some(format!(
-        "The load generator's host was busy while arm {:?} ran, which may have inflated the measured latencies. Repeat the \
+        "The load generator's host was busy while arm {:?} ran{}, which may have inflated the measured latencies. Repeat the \
          experiment on an idle or larger host.",
-        run.arm
+        run.arm,
+        in_case(run.case.as_deref())
     ))
 }
 

@@ -31,8 +31,11 @@ fn recording(load: &str, arm: &str, extra_fields: &[&str]) -> Recording {
         demand,
         start_time: arm.start_time.unwrap_or(DEFAULT_START_TIME),
     };
-    let recording =
-        record_run(&trial, downsampling::sampling_intervals(experiment, case, 1), &AtomicBool::new(false));
+    let recording = record_run(
+        &trial,
+        SampleBudget::for_all_repeats(experiment).intervals(case),
+        &AtomicBool::new(false),
+    );
     recording.unwrap_or_else(|_| panic!("the simulation failed: {text}"))
 }
 

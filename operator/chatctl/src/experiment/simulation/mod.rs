@@ -23,7 +23,7 @@ use elasticity::{
 };
 
 use crate::experiment::{
-    results::{FailedRun, Results, Run, downsampling},
+    results::{FailedRun, Results, Run, downsampling::SampleBudget},
     scaling::{Scaling, Trial, policy_process::PolicyFailed},
     spec::{
         Experiment,
@@ -101,8 +101,9 @@ pub(crate) fn simulate(
     is_interrupted: &AtomicBool,
 ) -> Results {
     let runs_in = |case: &Case| experiment.arms.len() * repeats(experiment, case) as usize;
-    let run_count = experiment.cases.iter().map(runs_in).sum();
-    let mut results = Results::new(experiment, run_count);
+    let budget = SampleBudget::new(experiment, runs_in);
+    let run_count = budget.run_count;
+    let mut results = Results::new(experiment, budget);
     results.simulated_start_seconds = Some(start_time.median.as_secs_f64());
     results.notes.extend(model_limitations(experiment));
 
@@ -112,7 +113,7 @@ pub(crate) fn simulate(
     for cases in experiment.cases.chunks(cases_per_batch) {
         let mut rounds = Vec::new();
         for case in cases {
-            let intervals = downsampling::chart_intervals(experiment, case, runs_in(case), run_count);
+            let intervals = budget.chart_intervals(case, runs_in(case));
             rounds.extend((1..=repeats(experiment, case)).map(|repeat| Round { case, repeat, intervals }));
         }
         simulator.run_batch(&rounds, &mut results);

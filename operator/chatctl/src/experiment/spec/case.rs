@@ -14,6 +14,8 @@ use crate::experiment::{
 };
 
 const MAX_CASES: usize = 100;
+/// Fields of a load that users may try to sweep, as they do with the fields of an arm.
+const SINGLE_VALUE_LOAD_FIELDS: [&str; 6] = ["file", "column", "scale", "speed", "from", "to"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
@@ -40,6 +42,9 @@ pub(crate) struct CaseLabel {
     /// Median of the case's entry of `nodeStarts`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) node_start_seconds: Option<u64>,
+    /// 95th percentile of the case's entry of `nodeStarts`. `None` if no entry sets `p95`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) node_start_p95_seconds: Option<u64>,
 }
 
 impl Case {
@@ -69,18 +74,36 @@ pub(super) fn load_paths(spec: &ChatExperimentSpec) -> Vec<String> {
     spec.load.iter().map(|_| "spec.load".to_owned()).chain(listed).collect()
 }
 
-/// Rejects a list in `load` or `nodeStart` of the unparsed `spec`. Serde would read the items as the fields of one
-/// value, so that `nodeStart: [15s, 90s]` would mean a median and a 95th percentile.
+/// Rejects attempts to sweep a load or a node startup time in the unparsed `spec`. Serde would read some of these
+/// lists as the fields of one value, so that `nodeStart: [15s, 90s]` would mean a median and a 95th percentile.
 pub(super) fn reject_misplaced_lists(spec: &Value) -> Result<()> {
     ensure!(
         !spec["load"].is_array(),
         "spec.load is a list: to compare several loads, list them in spec.loads"
     );
-    ensure!(
-        !spec["nodeStart"].is_array() && !spec["nodeStart"]["median"].is_array(),
-        "spec.nodeStart has a list: to compare several startup times, write nodeStarts: [{{median: 15s}}, {{median: 90s}}]"
-    );
+    for (path, load) in single_and_listed(spec, "load") {
+        if let Some(field) = SINGLE_VALUE_LOAD_FIELDS.into_iter().find(|field| load[*field].is_array()) {
+            bail!(
+                "{path}.{field} is a list, but only the fields of an arm can be swept: write one entry in spec.loads \
+                 for each value"
+            );
+        }
+    }
+    for (path, node_start) in single_and_listed(spec, "nodeStart") {
+        ensure!(
+            !node_start.is_array() && !node_start["median"].is_array(),
+            "{path} has a list: to compare several startup times, write nodeStarts: [{{median: 15s}}, {{median: 90s}}]"
+        );
+    }
     Ok(())
+}
+
+/// Returns the path and the value of `field` in `spec`, and of each entry of the list whose name is the plural of
+/// `field`.
+fn single_and_listed<'a>(spec: &'a Value, field: &str) -> Vec<(String, &'a Value)> {
+    let entries = spec[format!("{field}s")].as_array().into_iter().flatten().enumerate();
+    let listed = entries.map(|(index, entry)| (format!("spec.{field}s[{index}]"), entry));
+    [(format!("spec.{field}"), &spec[field])].into_iter().chain(listed).collect()
 }
 
 /// Checks the lists of loads and node startup times, without reading the loads.
@@ -129,6 +152,7 @@ pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
 /// Combines each load with each node startup time. `loads` are the parsed [`ChatExperimentSpec::all_loads`].
 pub(super) fn combine(spec: &ChatExperimentSpec, loads: &[Load]) -> Result<Vec<Case>> {
     let start_times = parse_start_times(spec)?;
+    let has_p95 = spec.node_starts.iter().any(|node_start| node_start.p95.is_some());
     let mut cases = Vec::new();
     for ((load_spec, load), load_path) in spec.all_loads().zip(loads).zip(load_paths(spec)) {
         let warm_up_seconds = parse_warm_up(spec, load_spec, load, &load_path)?;
@@ -140,6 +164,7 @@ pub(super) fn combine(spec: &ChatExperimentSpec, loads: &[Load]) -> Result<Vec<C
                 name: name_parts.join(", "),
                 load: load_spec.name.clone(),
                 node_start_seconds: start_time.map(|time| time.median.as_secs()),
+                node_start_p95_seconds: start_time.filter(|_| has_p95).map(|time| time.p95.as_secs()),
             });
             cases.push(Case {
                 label,
@@ -151,27 +176,6 @@ pub(super) fn combine(spec: &ChatExperimentSpec, loads: &[Load]) -> Result<Vec<C
         }
     }
     Ok(cases)
-}
-
-/// Returns the spec of an experiment that has only the case with the given index, in the order of [`combine`].
-pub(crate) fn single_case_spec(spec: &ChatExperimentSpec, index: usize) -> ChatExperimentSpec {
-    let start_count = spec.node_starts.len().max(1);
-    ChatExperimentSpec {
-        room: spec.room.clone(),
-        load: spec.all_loads().nth(index / start_count).map(|load| api::Load { name: None, ..load.clone() }),
-        loads: Vec::new(),
-        warm_up: spec.warm_up.clone(),
-        faults: spec.faults.clone(),
-        arms: spec.arms.clone(),
-        reference: spec.reference.clone(),
-        slo: spec.slo.clone(),
-        repeats: spec.repeats,
-        seed: spec.seed,
-        begin: spec.begin,
-        node_start: spec.node_starts.get(index % start_count).or(spec.node_start.as_ref()).cloned(),
-        node_starts: Vec::new(),
-        thresholds: spec.thresholds.clone(),
-    }
 }
 
 fn parse_start_times(spec: &ChatExperimentSpec) -> Result<Vec<StartTime>> {

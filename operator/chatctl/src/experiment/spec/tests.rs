@@ -152,6 +152,34 @@ fn a_duration_of_zero_needs_no_unit() {
 }
 
 #[test]
+fn a_recorded_load_can_start_from_zero() {
+    for times in [["2026-01-01 06:00", "2026-01-01 06:01"], ["06:00:00", "06:01:00"], ["0", "60"]] {
+        for zero in ["0", "\"0\""] {
+            let load = format!("{{csv: \"{},5\\n{},9\", from: {zero}}}", times[0], times[1]);
+            assert_eq!(
+                experiment(10, &load, "[{name: a, room: {replicas: 1}}]").loads[0].seconds(),
+                60,
+                "{load}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_duration_without_a_unit_is_rejected_with_an_example() {
+    let valid = valid_manifest();
+    for text in [
+        valid.replace("10s", "10"),
+        valid.replace("maxReplicas: 3", "maxReplicas: 3, scaleDownAfter: 30"),
+        valid.clone() + "  thresholds: [{figure: peakNodes, max: 1, from: 30}]",
+        valid.clone() + "  thresholds: [{figure: peakNodes, max: 1, to: 30}]",
+    ] {
+        let error = format!("{:#}", parse(&text).unwrap_err());
+        assert!(error.contains("a duration with its unit, such as 90s"), "{error}");
+    }
+}
+
+#[test]
 fn a_no_break_space_counts_as_a_space_except_within_a_value() {
     let expected = parse(&valid_manifest()).unwrap().spec;
     for (from, to) in [
@@ -159,6 +187,8 @@ fn a_no_break_space_counts_as_a_space_except_within_a_value() {
         ("start: ", "start:\u{202f}"),
         ("  arms", "\u{a0} arms"),
         ("10s,", "10s\u{a0},"),
+        ("load: ", "load:\u{200b} "),
+        ("10s,", "10s\u{200b},"),
     ] {
         assert_eq!(parse(&valid_manifest().replacen(from, to, 1)).unwrap().spec, expected, "{to}");
     }

@@ -8,8 +8,13 @@ use contract::yaml::{self, YamlError};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+/// Invisible characters in text that was copied from a web page, or joined from files with a byte order mark.
+const ZERO_WIDTH_SPACES: [char; 2] = ['\u{200b}', '\u{feff}'];
+
 /// Parses YAML. No-break and typographic spaces count as ordinary spaces, unless all of them are inside values.
+/// Zero-width spaces are ignored.
 pub(super) fn parse(text: &str) -> Result<Value> {
+    let text = &text.replace(ZERO_WIDTH_SPACES, "");
     let as_written = parse_verbatim(text);
     if !text.contains(yaml::is_unusual_space) {
         return as_written;
@@ -32,6 +37,10 @@ pub(super) fn add_unit_to_zero_durations(value: &mut Value, schema: &Value) {
     match value {
         Value::Object(fields) => {
             for (key, field) in fields {
+                // The `from` of a load can be a date or a duration, so its schema is that of any string.
+                if key == "from" && *field == 0 && schema["properties"][key]["type"] == "string" {
+                    *field = json!("0s");
+                }
                 add_unit_to_zero_durations(field, &schema["properties"][key]);
             }
         }
@@ -127,6 +136,9 @@ fn example_at(path: &str) -> &'static str {
         Some(field) if field.starts_with("nodeStarts") => {
             "; for example nodeStarts: [{median: 15s}, {median: 90s}]"
         }
+        Some(field) if field.starts_with("loads") => {
+            "; for example loads: [{name: monday, file: monday.csv}]"
+        }
         Some("visits") => "; for example {stay: 20m}",
         Some("objective") => "; for example {waitingPercent: 0.1}",
         _ => "",
@@ -135,18 +147,21 @@ fn example_at(path: &str) -> &'static str {
 
 /// Describes the string format that the field at `path` expects, for use in error messages.
 fn expected_string_at(path: &str) -> &'static str {
-    let suffixes = [
-        ".duration",
-        ".at",
-        ".stay",
-        ".median",
-        ".p95",
-        ".lead",
-        ".warmUp",
-        "After",
-        "Ahead",
-        "Stabilization",
-    ];
-    let is_duration = suffixes.iter().any(|suffix| path.ends_with(suffix));
-    if is_duration { "a duration with its unit, such as 90s" } else { "a string: write it in quotes" }
+    if is_duration(schema_at(path)) {
+        "a duration with its unit, such as 90s"
+    } else {
+        "a string: write it in quotes"
+    }
+}
+
+/// Returns the schema of the field at `path`, such as `spec.arms[0].hpa` or `room.node`, or `Null` if there is no
+/// such field.
+fn schema_at(path: &str) -> &'static Value {
+    let keys = path.trim_start_matches("spec.").split(['.', '[', ']']).filter(|key| !key.is_empty());
+    keys.fold(
+        schema(),
+        |parent, key| {
+            if parent["type"] == "array" { &parent["items"] } else { &parent["properties"][key] }
+        },
+    )
 }

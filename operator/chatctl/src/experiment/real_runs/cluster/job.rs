@@ -33,7 +33,7 @@ use super::room::{self, ClusterRoom, simplify_kube_error};
 use crate::experiment::{
     real_runs::{environment::Environment, run_all},
     report::{decisions, files, terminal},
-    results::{Results, thresholds},
+    results::{Results, downsampling::SampleBudget, thresholds},
     scaling::Trial,
     spec::{Experiment, limits},
 };
@@ -127,7 +127,7 @@ impl InCluster {
     async fn run(&self, resource: ChatExperiment) -> Result<String> {
         let experiment = Experiment::from_spec(self.experiment.clone(), resource.spec)?;
         limits::ensure_fits_cluster(&experiment)?;
-        let mut results = Results::new(&experiment, self.total_runs);
+        let mut results = Results::new(&experiment, SampleBudget::for_all_repeats(&experiment));
         let interrupted = run_all(&experiment, self, &mut results).await;
         let report_location =
             format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));

@@ -21,7 +21,7 @@ use self::room::LocalRoom;
 use super::{environment::Environment, run_all};
 use crate::experiment::{
     report::{files, report_outcome},
-    results::Results,
+    results::{Results, downsampling::SampleBudget},
     scaling::Trial,
     spec::{self, Experiment, limits, warnings::settings_warnings},
 };
@@ -51,7 +51,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
         eprintln!("{warning}");
     }
 
-    let mut results = Results::new(&experiment, experiment.spec.run_count());
+    let mut results = Results::new(&experiment, SampleBudget::for_all_repeats(&experiment));
     let is_interrupted = run_all(&experiment, &host, &mut results).await?;
     report_outcome(&results, &options.out, is_interrupted)
 }

@@ -19,7 +19,9 @@ use crate::experiment::{
 };
 
 // Lengths are in pixels.
-const ROW_HEIGHT: f64 = 22.0;
+const MIN_ROW_HEIGHT: f64 = 22.0;
+/// Height that each arm adds to a row, so that the markers of a case stay apart from those of the next case.
+const ROW_HEIGHT_PER_ARM: f64 = 10.0;
 /// Height of the parts of the chart that are not rows: the margins and the labels of the x axis.
 const FRAME_HEIGHT: f64 = 90.0;
 const MAX_CASE_LABEL_WIDTH: f64 = 270.0;
@@ -93,8 +95,10 @@ fn dot_plot(comparison: &Comparison<'_>, quantity: Quantity) -> Figure {
         );
     }
     let arms = comparison.best_arms(MAX_OVERLAID_ARMS);
-    let groups: BTreeSet<&str> = comparison.overall.iter().map(|arm| arm.group).collect();
-    let mut palette = Palette::new(groups.len());
+    let mut seen_groups = BTreeSet::new();
+    let mut groups: Vec<&str> = comparison.overall.iter().map(|arm| arm.group).collect();
+    groups.retain(|group| seen_groups.insert(*group));
+    let mut palette = Palette::new(groups);
     let mut tooltips = Vec::new();
     for (index, arm) in arms.iter().enumerate() {
         let offset = MARKER_SPREAD * (0.5 - (index as f64 + 0.5) / arms.len() as f64);
@@ -108,10 +112,11 @@ fn dot_plot(comparison: &Comparison<'_>, quantity: Quantity) -> Figure {
         }
         layers.push(Mark::Markers { points, marker: palette.next_marker(arm.group) }.labelled(arm.arm));
     }
+    let row_height = (ROW_HEIGHT_PER_ARM * arms.len() as f64).max(MIN_ROW_HEIGHT);
     let ticks = cases.iter().enumerate().map(tick).collect();
     Figure {
         description: description.to_owned(),
-        height: FRAME_HEIGHT + ROW_HEIGHT * cases.len() as f64,
+        height: FRAME_HEIGHT + row_height * cases.len() as f64,
         x_axis,
         y_axis: Axis { title: String::new(), range: rows, is_logarithmic: false, ticks },
         layers,

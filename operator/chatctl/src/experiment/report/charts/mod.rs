@@ -19,9 +19,10 @@ mod trade_off;
 
 use anyhow::Result;
 
-use self::{figure::Figure, palette::Palette, time_series::Scale};
+use self::{figure::Figure, time_series::Scale};
 use crate::experiment::results::{
-    Results, Run,
+    Run,
+    cases::CaseResults,
     comparison::Comparison,
     pareto::{MAX_HIGHLIGHTED_ARMS, MAX_OVERLAID_ARMS, ParetoFront},
 };
@@ -67,42 +68,29 @@ pub(crate) fn render_overview(comparison: &Comparison<'_>) -> Result<Vec<Chart>>
 }
 
 impl<'a> Charts<'a> {
-    pub(crate) fn render(results: &Results, front: &ParetoFront<'a>) -> Result<Self> {
-        Self::render_with_prefix(results, front, "", MAX_HIGHLIGHTED_ARMS)
-    }
-
-    /// Renders the charts of a study's case. `number` is the position of the case, starting at 1.
-    pub(crate) fn render_case(
-        results: &Results,
+    /// Renders the charts of one case. `case_number` is the position of the case in a study, starting at 1.
+    pub(crate) fn render(
+        case: &CaseResults<'_>,
         front: &ParetoFront<'a>,
-        number: usize,
-        name: &str,
+        case_number: usize,
     ) -> Result<Self> {
-        let prefix = format!("case-{number:02}-{}-", file_name_part(name));
-        Self::render_with_prefix(results, front, &prefix, MAX_OVERLAID_ARMS)
-    }
-
-    /// Renders charts whose file names start with `prefix`. Up to `max_arms` arms get their own charts.
-    fn render_with_prefix(
-        results: &Results,
-        front: &ParetoFront<'a>,
-        prefix: &str,
-        max_arms: usize,
-    ) -> Result<Self> {
+        let results = case.results;
+        let (prefix, max_arms) = match case.name() {
+            Some(name) => (format!("case-{case_number:02}-{}-", file_name_part(name)), MAX_OVERLAID_ARMS),
+            None => (String::new(), MAX_HIGHLIGHTED_ARMS),
+        };
         let render = |name: &str, figure: Figure| Chart::render(&format!("{prefix}{name}"), &figure);
         let displayed: Vec<&Run> =
             front.best_points(max_arms).iter().map(|point| point.runs.all[0]).collect();
-        // An arm's index in this list determines its marker in all charts.
         let overlaid_points = front.best_points(MAX_OVERLAID_ARMS);
         let overlaid: Vec<&Run> = overlaid_points.iter().map(|point| point.runs.all[0]).collect();
-        let scale = Scale::for_runs(results, &displayed);
+        let scale = Scale::for_runs(case, &displayed);
         let mut charts =
             Self { pareto: None, overlays: Vec::new(), overlaid_arm_count: overlaid.len(), arms: Vec::new() };
         if front.points.len() > 1 {
-            let mut palette = Palette::new(front.groups().len());
-            let markers: Vec<_> =
-                overlaid_points.iter().map(|point| palette.next_marker(point.group)).collect();
-            charts.pareto = Some(render("front", trade_off::figure(results, front, &overlaid_points))?);
+            let groups = trade_off::marker_groups(front, &overlaid_points);
+            let markers: Vec<_> = groups.iter().take(overlaid.len()).map(|group| group.marker).collect();
+            charts.pareto = Some(render("front", trade_off::figure(results, front, groups))?);
             charts
                 .overlays
                 .push(render("arms-nodes", time_series::nodes_overlay(&overlaid, &markers, &scale))?);

@@ -3,7 +3,7 @@ use super::{
     figure::{Mark, Point},
     *,
 };
-use crate::experiment::simulation::tests::results;
+use crate::experiment::{results::Results, simulation::tests::results};
 
 /// An hour of low load with a spike of one second. An ideal autoscaler that starts its nodes early reaches
 /// 143 nodes before the spike.
@@ -12,8 +12,15 @@ const SPIKE: &str = "{start: 50, stages: [{duration: 1801s, target: 50}, {durati
 const STEP: &str = "{start: 80, stages: [{duration: 10s, target: 80}, {duration: 0s, target: 360}, {duration: 50s, target: 360}]}";
 
 fn svg_of(results: &Results, file: &str) -> String {
-    let charts = Charts::render(results, &ParetoFront::from_results(results)).unwrap();
+    let case = &results.by_case()[0];
+    let charts = Charts::render(case, &ParetoFront::of(case), 1).unwrap();
     charts.iter().find(|chart| chart.file == file).unwrap().svg.clone()
+}
+
+fn pareto_figure(results: &Results) -> Figure {
+    let front = ParetoFront::of(&results.by_case()[0]);
+    let overlaid = front.best_points(MAX_OVERLAID_ARMS);
+    trade_off::figure(results, &front, trade_off::marker_groups(&front, &overlaid))
 }
 
 fn has_text(svg: &str, text: &str) -> bool {
@@ -39,7 +46,7 @@ fn a_peak_between_stored_samples_is_drawn() {
     }
     results.runs[0].samples.iter_mut().for_each(|sample| sample.totals = Default::default());
     let runs = [&results.runs[0]];
-    let scale = Scale::for_runs(&results, &runs);
+    let scale = Scale::for_runs(&results.by_case()[0], &runs);
     for (figure, label) in [
         (time_series::nodes(runs[0], &scale), "serving (min. to max.)"),
         (time_series::nodes_overlay(&runs, &[style::Marker::for_series(0, style::BLUE)], &scale), "ideal"),
@@ -50,19 +57,20 @@ fn a_peak_between_stored_samples_is_drawn() {
 }
 
 #[test]
-fn cumulative_waiting_is_exact_after_downsampling() {
-    let mut results = results(STEP, "[{name: a, room: {replicas: 3}}]", &[]);
-    while results.runs[0].samples.len() > 4 {
-        results.downsample();
+fn cumulative_waiting_is_exact_after_downsampling_and_excludes_the_warm_up() {
+    // From 10 s to 60 s, 60 clients wait.
+    for (warm_up, expected) in [("warmUp: 0s", 50.0), ("warmUp: 20s", 40.0)] {
+        let mut results = results(STEP, "[{name: a, room: {replicas: 3}}]", &[warm_up]);
+        while results.runs[0].samples.len() > 4 {
+            results.downsample();
+        }
+        let runs = [&results.runs[0]];
+        let markers = [style::Marker::for_series(0, style::BLUE)];
+        let figure =
+            time_series::waiting_overlay(&runs, &markers, &Scale::for_runs(&results.by_case()[0], &runs));
+        let (_, client_minutes) = points(&figure, "a").last().unwrap();
+        assert!((client_minutes - expected).abs() < 1e-9, "{warm_up}: {client_minutes}");
     }
-    let runs = [&results.runs[0]];
-    let markers = [style::Marker::for_series(0, style::BLUE)];
-    let figure = time_series::waiting_overlay(&runs, &markers, &Scale::for_runs(&results, &runs));
-    let (_, client_minutes) = points(&figure, "a").last().unwrap();
-    assert!(
-        (client_minutes - 50.0).abs() < 1e-9,
-        "60 clients wait for 50 s, but the chart has {client_minutes}"
-    );
 }
 
 #[test]
@@ -101,7 +109,7 @@ fn the_points_of_the_pareto_chart_span_its_area() {
         for (run, waiting) in results.runs.iter_mut().zip(waiting) {
             run.summary.waiting_percent = waiting;
         }
-        let figure = trade_off::figure(&results, &ParetoFront::from_results(&results), &[]);
+        let figure = pareto_figure(&results);
         let assert_spanned = |axis: &Axis, coordinate: fn(&Point) -> f64| {
             let mut fractions: Vec<f64> =
                 figure.tooltips.iter().map(|(point, _)| axis.fraction(coordinate(point))).collect();
@@ -121,8 +129,7 @@ fn identical_arms_can_be_charted() {
         "[{name: a, room: {replicas: 9}}, {name: b, room: {replicas: 9}}]",
         &["slo: {waitingPercent: 0}"],
     );
-    let Figure { x_axis, y_axis, .. } =
-        trade_off::figure(&results, &ParetoFront::from_results(&results), &[]);
+    let Figure { x_axis, y_axis, .. } = pareto_figure(&results);
     assert!((0.0..1.0).contains(&x_axis.fraction(9.0)) && (0.0..1.0).contains(&y_axis.fraction(0.0)));
 }
 
@@ -200,7 +207,7 @@ fn the_pareto_chart_shows_the_spread_of_the_repeats() {
     for (repeats, label) in [(3, "range of the repeats"), (6, "95% confidence interval of the median")] {
         let results =
             results(&load, "[{name: a, room: {replicas: [2, 3]}}]", &[&format!("repeats: {repeats}")]);
-        let figure = trade_off::figure(&results, &ParetoFront::from_results(&results), &[]);
+        let figure = pareto_figure(&results);
         let waiting = results.runs.iter().step_by(2).map(|run| run.summary.waiting_percent);
         let expected = fitted_axis::bounds(waiting);
         let [.., (_, lower), (_, upper)] = *points(&figure, label) else { panic!("there are no bars") };
@@ -216,8 +223,7 @@ fn the_colour_of_an_arm_shows_its_group() {
             .map(|group| format!("{{name: g{group}, room: {{replicas: [3, 4, 5]}}}}"))
             .collect();
         let results = results(STEP, &format!("[{}]", arms.join(", ")), &[]);
-        let front = ParetoFront::from_results(&results);
-        let figure = trade_off::figure(&results, &front, &front.best_points(MAX_OVERLAID_ARMS));
+        let figure = pareto_figure(&results);
         let entries = figure.layers.iter().filter_map(|layer| match (&layer.mark, layer.label.as_deref()?) {
             (Mark::Markers { marker, .. }, label) if label.starts_with('g') => {
                 Some((label.split(' ').next()?, *marker))

@@ -18,7 +18,7 @@ use super::{
     },
     time_axis::time_axis,
 };
-use crate::experiment::results::{Results, Run};
+use crate::experiment::results::{Run, cases::CaseResults};
 
 /// Heights of the charts in pixels, without their legends.
 const HEIGHT: f64 = 240.0;
@@ -42,6 +42,7 @@ pub(super) struct Scale {
     max_latency_ms: f64,
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
+    warm_up_seconds: f64,
     events: Vec<EventLine>,
 }
 
@@ -71,7 +72,8 @@ impl EventLine {
 }
 
 impl Scale {
-    pub(super) fn for_runs(results: &Results, runs: &[&Run]) -> Self {
+    pub(super) fn for_runs(case: &CaseResults<'_>, runs: &[&Run]) -> Self {
+        let CaseResults { results, calendar, warm_up_seconds, .. } = *case;
         let all: Vec<Series<'_>> = runs.iter().map(|run| Series::of(run)).collect();
         let max_of = |value: &dyn Fn(&Series<'_>, &IntervalStats) -> f64| {
             all.iter().map(|series| series.max(|stats| value(series, stats))).fold(1.0, f64::max)
@@ -81,20 +83,17 @@ impl Scale {
         let slo = results.experiment.slo.as_ref();
         let slo_ms = slo.and_then(|slo| slo.acknowledged_within_milliseconds).map(f64::from);
         let faults = results.experiment.faults.iter().filter_map(EventLine::for_fault);
+        let end_of_warm_up = (warm_up_seconds > 0).then(|| EventLine::end_of_warm_up(warm_up_seconds));
         Self {
-            time: time_axis(max_of(&|_, stats| stats.to_seconds), results.calendar),
+            time: time_axis(max_of(&|_, stats| stats.to_seconds), calendar),
             max_nodes: max_of(&|series, stats| {
                 series.needed_nodes(stats).max(stats.max_running.into()).max(stats.serving.max)
             }),
             max_clients: node_totals.map(f64::from).fold(max_of(&|_, stats| stats.clients.max), f64::max),
             max_latency_ms: max_of(&|_, stats| stats.p99_ms.max).max(slo_ms.unwrap_or_default()),
             slo_ms,
-            events: results
-                .warm_up_seconds
-                .map(EventLine::end_of_warm_up)
-                .into_iter()
-                .chain(faults)
-                .collect(),
+            warm_up_seconds: warm_up_seconds as f64,
+            events: end_of_warm_up.into_iter().chain(faults).collect(),
         }
     }
 
@@ -302,7 +301,7 @@ pub(super) fn nodes_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) ->
     Figure { height: OVERLAY_HEIGHT, ..figure }
 }
 
-/// Returns the chart of the time that clients have waited so far, for several arms.
+/// Returns the chart of the time that clients have waited since the end of the warm-up, for several arms.
 ///
 /// Clients wait in short bursts, whose lines could not be told apart. The cumulative lines stay separate.
 pub(super) fn waiting_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) -> Figure {
@@ -310,9 +309,10 @@ pub(super) fn waiting_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) 
     let mut max_minutes: f64 = 0.0;
     for (index, run) in runs.iter().enumerate() {
         let mut minutes = 0.0;
-        let mut points = vec![(0.0, 0.0)];
-        for stats in run.interval_stats() {
-            minutes += stats.mean_waiting * (stats.to_seconds - stats.from_seconds) / 60.0;
+        let mut points = vec![(scale.warm_up_seconds, 0.0)];
+        for stats in run.interval_stats().iter().filter(|stats| stats.to_seconds > scale.warm_up_seconds) {
+            let seconds = stats.to_seconds - stats.from_seconds.max(scale.warm_up_seconds);
+            minutes += stats.mean_waiting * seconds / 60.0;
             points.push((stats.to_seconds, minutes));
         }
         max_minutes = max_minutes.max(minutes);
@@ -329,7 +329,8 @@ fn arm_line(points: Vec<Point>, index: usize, markers: &[Marker]) -> Mark {
     // Stagger the markers of the arms, so that lines that coincide remain visible.
     let offset = (index as f64 + 0.5) / markers.len() as f64;
     let marked_point = |number: usize| {
-        let seconds = points.last()?.0 * (number as f64 + offset) / MARKERS_PER_LINE as f64;
+        let (start, end) = (points.first()?.0, points.last()?.0);
+        let seconds = start + (end - start) * (number as f64 + offset) / MARKERS_PER_LINE as f64;
         points.iter().find(|point| point.0 >= seconds).copied()
     };
     let marked = (0..MARKERS_PER_LINE).filter_map(marked_point).collect();

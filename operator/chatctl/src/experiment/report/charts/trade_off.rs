@@ -22,14 +22,14 @@ use crate::experiment::{
 const HEIGHT: f64 = 400.0;
 
 /// The arms that share a marker and a legend entry.
-struct MarkerGroup<'a> {
+pub(super) struct MarkerGroup<'a> {
     label: String,
-    marker: Marker,
+    pub(super) marker: Marker,
     points: Vec<&'a Point<'a>>,
 }
 
-/// Returns the chart. The arms in `overlaid` get the markers that they have in the charts that overlay arms.
-pub(super) fn figure(results: &Results, front: &ParetoFront<'_>, overlaid: &[&Point<'_>]) -> Figure {
+/// Returns the chart. `groups` are the [`marker_groups`] of `front`.
+pub(super) fn figure(results: &Results, front: &ParetoFront<'_>, mut groups: Vec<MarkerGroup<'_>>) -> Figure {
     let interval = |column: &Column, point: &Point<'_>| -> [f64; 2] {
         median_confidence_interval(&column.sorted_values(results, &point.runs)).unwrap_or_default().into()
     };
@@ -55,7 +55,6 @@ pub(super) fn figure(results: &Results, front: &ParetoFront<'_>, overlaid: &[&Po
         layers
             .push(Mark::Line { points: optimal, stroke: Stroke::solid(BLACK, 1.0) }.labelled("Pareto front"));
     }
-    let mut groups = marker_groups(front, overlaid);
     // Draw large groups first, so that they do not hide single arms.
     groups.sort_by_key(|group| Reverse(group.points.len()));
     if let Some(label) = error_bar_label(front) {
@@ -96,7 +95,7 @@ pub(super) fn figure(results: &Results, front: &ParetoFront<'_>, overlaid: &[&Po
     }
 }
 
-/// Says what the error bars show. Returns `None` if no arm was repeated.
+/// Returns the legend text of the error bars. Returns `None` if no arm was repeated.
 fn error_bar_label(front: &ParetoFront<'_>) -> Option<&'static str> {
     let run_counts = front.points.iter().map(|point| point.runs.all.len()).filter(|count| *count > 1);
     let has_confidence = run_counts.min()? >= MIN_VALUES_FOR_MEDIAN_INTERVAL;
@@ -107,8 +106,11 @@ fn error_bar_label(front: &ParetoFront<'_>) -> Option<&'static str> {
 ///
 /// The overlaid arms come first, with one marker each. If there are too few markers for the remaining arms,
 /// the arms of a sweep or an autoscaler type share a marker.
-fn marker_groups<'a>(front: &'a ParetoFront<'_>, overlaid: &[&'a Point<'a>]) -> Vec<MarkerGroup<'a>> {
-    let mut palette = Palette::new(front.groups().len());
+pub(super) fn marker_groups<'a>(
+    front: &'a ParetoFront<'_>,
+    overlaid: &[&'a Point<'a>],
+) -> Vec<MarkerGroup<'a>> {
+    let mut palette = Palette::new(front.groups());
     let mut entry = |label: String, points: Vec<&'a Point<'a>>| MarkerGroup {
         label,
         marker: palette.next_marker(points[0].group),

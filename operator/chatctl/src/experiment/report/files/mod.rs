@@ -197,8 +197,7 @@ fn write_atomically(file: &Path, text: &str) -> Result<()> {
 
 /// Renders `samples.csv`. If samples were merged, each row also has the extremes of its interval.
 fn samples_csv(results: &Results) -> String {
-    let all_rows: Vec<_> = results.runs.iter().map(Run::rows).collect();
-    let is_downsampled = all_rows.iter().any(|(_, stats)| !stats.is_empty());
+    let is_downsampled = results.runs.iter().any(|run| !run.rows().1.is_empty());
     let mut text =
         "arm,repeat,seconds,clients,connected,needed,serving,running,p50_ms,p99_ms,clients_cpu".to_owned();
     if is_downsampled {
@@ -206,34 +205,35 @@ fn samples_csv(results: &Results) -> String {
     }
     text += &TimeSeriesColumns::headings(results);
     text.push('\n');
-    for (run, (rows, row_stats)) in results.runs.iter().zip(all_rows) {
-        let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
-        let last_columns = TimeSeriesColumns::of(results, run);
-        for (index, totals) in rows.into_iter().enumerate() {
-            let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } =
-                totals;
-            let needed = totals.needed_nodes(run.capacity);
-            write!(
-                text,
-                "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms:.2},{p99_ms:.2},{clients_cpu:.2}"
-            )
-            .expect(INFALLIBLE_WRITE);
-            if is_downsampled {
-                let IntervalStats { clients, serving, max_running, .. } = row_stats
-                    .get(index)
-                    .copied()
-                    .unwrap_or_else(|| IntervalStats::of_sample(*seconds, totals));
-                write!(
-                    text,
-                    ",{},{},{},{},{max_running}",
-                    clients.min, clients.max, serving.min, serving.max
-                )
-                .expect(INFALLIBLE_WRITE);
-            }
-            last_columns.end_row(&mut text, *seconds);
+    for case in results.by_case() {
+        let last_columns = TimeSeriesColumns::of(&case);
+        for run in case.runs {
+            append_samples(&mut text, run, is_downsampled, &last_columns);
         }
     }
     text
+}
+
+/// Appends the rows of `run` to the text of `samples.csv`.
+fn append_samples(text: &mut String, run: &Run, is_downsampled: bool, last_columns: &TimeSeriesColumns) {
+    let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
+    let (rows, row_stats) = run.rows();
+    for (index, totals) in rows.into_iter().enumerate() {
+        let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } = totals;
+        let needed = totals.needed_nodes(run.capacity);
+        write!(
+            text,
+            "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms:.2},{p99_ms:.2},{clients_cpu:.2}"
+            )
+            .expect(INFALLIBLE_WRITE);
+        if is_downsampled {
+            let IntervalStats { clients, serving, max_running, .. } =
+                row_stats.get(index).copied().unwrap_or_else(|| IntervalStats::of_sample(*seconds, totals));
+            write!(text, ",{},{},{},{},{max_running}", clients.min, clients.max, serving.min, serving.max)
+                .expect(INFALLIBLE_WRITE);
+        }
+        last_columns.end_row(text, *seconds);
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,10 @@
 
 mod table;
 
-use elasticity::statistics::{self, Difference, MIN_VALUES_FOR_MEDIAN_INTERVAL};
+use elasticity::{
+    statistics::{self, Difference, MIN_VALUES_FOR_MEDIAN_INTERVAL},
+    window::TimeWindow,
+};
 use serde_json::{Value, json};
 
 pub(super) use self::table::Table;
@@ -10,7 +13,7 @@ use self::table::{Row, csv_cell};
 use crate::experiment::{
     metrics::Column,
     results::{
-        ArmRuns, Results, Run,
+        ArmRuns, Results,
         cases::CaseResults,
         comparison::{Comparison, Outcome},
         pareto::ParetoFront,
@@ -33,14 +36,13 @@ pub(super) struct TidyTables {
 impl TidyTables {
     pub(super) fn new(results: &Results) -> Self {
         let parameters = Parameters::from_spec(&results.experiment);
-        let cases = results.by_case();
-        let comparison = Comparison::new(results, &cases);
+        let comparison = Comparison::new(results);
         let comparison_table = |build: fn(&Comparison<'_>, &Parameters) -> Table| {
             comparison.as_ref().map(|comparison| build(comparison, &parameters)).unwrap_or_default()
         };
         Self {
             summary: summary(results, &parameters),
-            statistics: arm_statistics(&cases, &parameters),
+            statistics: arm_statistics(results, &parameters),
             by_case: comparison_table(by_case),
             overall: comparison_table(overall),
         }
@@ -52,34 +54,32 @@ impl TidyTables {
 pub(super) struct TimeSeriesColumns {
     /// The cells that identify the case, each preceded by a comma.
     case_cells: String,
-    /// Length of the run's warm-up. `None` if no case has a warm-up, in which case the column is omitted.
-    warm_up_seconds: Option<u64>,
+    /// The time after the warm-up. `None` if no case has a warm-up, so that the column is omitted.
+    measured: Option<TimeWindow>,
 }
 
 impl TimeSeriesColumns {
     /// Returns the headings, each preceded by a comma. They are in snake case, like the other headings of these files.
     pub(super) fn headings(results: &Results) -> String {
         let case = case_cells(results.cases.first().map(|case| &case.label));
-        let mut headings: Vec<&str> = case.iter().map(|(heading, _)| &**heading).collect();
+        let mut headings: Vec<&str> = case.iter().map(|(heading, _)| snake_case(heading)).collect();
         headings.extend(results.has_warm_up().then_some("warm_up"));
-        let snake_case = |heading| if heading == NODE_START_COLUMN { "node_start_seconds" } else { heading };
-        headings.into_iter().flat_map(|heading| [",", snake_case(heading)]).collect()
+        headings.into_iter().flat_map(|heading| [",", heading]).collect()
     }
 
-    pub(super) fn of(results: &Results, run: &Run) -> Self {
-        let cells = case_cells(label_of(results, run));
-        let (_, warm_up_seconds) = results.timing_of(run.case.as_deref());
+    pub(super) fn of(case: &CaseResults<'_>) -> Self {
+        let cells = case_cells(case.label);
         Self {
             case_cells: cells.iter().flat_map(|(_, value)| [",".to_owned(), csv_cell(value)]).collect(),
-            warm_up_seconds: results.has_warm_up().then_some(warm_up_seconds),
+            measured: case.results.has_warm_up().then_some(TimeWindow::after(case.warm_up_seconds)),
         }
     }
 
     /// Ends the row for the time `seconds` with these columns and a line break.
     pub(super) fn end_row(&self, text: &mut String, seconds: f64) {
         text.push_str(&self.case_cells);
-        if let Some(warm_up_seconds) = self.warm_up_seconds {
-            let is_warm_up = warm_up_seconds > 0 && seconds.round() as u64 <= warm_up_seconds;
+        if let Some(measured) = self.measured {
+            let is_warm_up = measured.from_seconds > 0 && !measured.contains_sample(seconds);
             text.push_str(if is_warm_up { ",true" } else { ",false" });
         }
         text.push('\n');
@@ -87,20 +87,32 @@ impl TimeSeriesColumns {
 }
 
 const NODE_START_COLUMN: &str = "nodeStartSeconds";
+const NODE_START_P95_COLUMN: &str = "nodeStartP95Seconds";
+
+/// Converts the name of a column that identifies a case to snake case.
+fn snake_case(column: &str) -> &str {
+    match column {
+        NODE_START_COLUMN => "node_start_seconds",
+        NODE_START_P95_COLUMN => "node_start_p95_seconds",
+        single_word => single_word,
+    }
+}
 
 fn cells<const N: usize>(cells: [(&str, Value); N]) -> Row {
     cells.into_iter().map(|(column, value)| (column.to_owned(), value)).collect()
 }
 
-fn label_of<'a>(results: &'a Results, run: &Run) -> Option<&'a CaseLabel> {
-    results.cases.iter().map(|case| &case.label).find(|label| Some(&label.name) == run.case.as_ref())
-}
-
 /// Returns the cells that identify a case. All cases of a study have the same columns.
 fn case_cells(label: Option<&CaseLabel>) -> Row {
-    let Some(CaseLabel { name, load, node_start_seconds }) = label else { return Row::new() };
-    let mut row =
-        cells([("case", json!(name)), ("load", json!(load)), (NODE_START_COLUMN, json!(node_start_seconds))]);
+    let Some(CaseLabel { name, load, node_start_seconds, node_start_p95_seconds }) = label else {
+        return Row::new();
+    };
+    let mut row = cells([
+        ("case", json!(name)),
+        ("load", json!(load)),
+        (NODE_START_COLUMN, json!(node_start_seconds)),
+        (NODE_START_P95_COLUMN, json!(node_start_p95_seconds)),
+    ]);
     row.retain(|(_, value)| !value.is_null());
     row
 }
@@ -117,27 +129,29 @@ fn arm_cells(parameters: &Parameters, arm: &str, group: &str) -> Row {
 fn summary(results: &Results, parameters: &Parameters) -> Table {
     let columns: Vec<&Column> = Column::available(results).collect();
     let mut table = Table::default();
-    for run in &results.runs {
-        let mut row =
-            cells([("arm", json!(run.arm)), ("repeat", json!(run.repeat)), ("seed", json!(run.seed))]);
-        row.extend(
-            columns.iter().map(|column| (column.key.to_owned(), json!(column.value_for(results, run)))),
-        );
-        row.extend(case_cells(label_of(results, run)));
-        row.extend(parameter_cells(parameters, &run.arm));
-        table.push(row);
+    for case in results.by_case() {
+        for run in case.runs {
+            let mut row =
+                cells([("arm", json!(run.arm)), ("repeat", json!(run.repeat)), ("seed", json!(run.seed))]);
+            row.extend(
+                columns.iter().map(|column| (column.key.to_owned(), json!(column.value_for(results, run)))),
+            );
+            row.extend(case_cells(case.label));
+            row.extend(parameter_cells(parameters, &run.arm));
+            table.push(row);
+        }
     }
     table
 }
 
-fn arm_statistics(cases: &[CaseResults<'_>], parameters: &Parameters) -> Table {
+fn arm_statistics(results: &Results, parameters: &Parameters) -> Table {
+    let columns: Vec<&Column> = Column::available(results).collect();
     let mut table = Table::default();
-    for CaseResults { label, results } in cases {
-        let points = ParetoFront::from_results(results).points;
-        let columns: Vec<&Column> = Column::available(results).collect();
+    for case in results.by_case() {
+        let points = ParetoFront::of(&case).points;
         for point in &points {
             let leading =
-                [case_cells(*label), arm_cells(parameters, &point.runs.arm.name, point.group)].concat();
+                [case_cells(case.label), arm_cells(parameters, &point.runs.arm.name, point.group)].concat();
             for column in &columns {
                 if let Some(metric) = metric_cells(results, column, &point.runs, &points[0].runs) {
                     table.push([leading.clone(), metric].concat());

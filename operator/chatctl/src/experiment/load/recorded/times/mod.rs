@@ -151,6 +151,10 @@ impl Times {
         if let Some(duration) = parse_duration(text) {
             return Ok(first_row_time + duration);
         }
+        // If the table's times are plain numbers, `0` is one of them. Otherwise, it is a duration without a unit.
+        if text == "0" && matches!(self.origin, TimeOrigin::Epoch | TimeOrigin::Midnight) {
+            return Ok(first_row_time);
+        }
         let error_message = || {
             let expected = if self.origin == TimeOrigin::Epoch {
                 "a date such as 2026-01-31T18:00:00Z"

@@ -91,6 +91,64 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     Ok(String::new())
 }
 
+/// Manifest of a study whose two loads have the same curve, once as stages and once as a recording. For the first 6 s,
+/// a third of the clients cannot connect. Only the load `warmed` has a warm-up, which excludes that time.
+const STUDY_MANIFEST: &str = r#"
+apiVersion: chatroom.dev/v1alpha1
+kind: ChatExperiment
+metadata: {name: study, namespace: study}
+spec:
+  room: {node: {maxConnections: 20}}
+  loads:
+    - name: warmed
+      start: 30
+      stages: [{duration: 6s, target: 30}, {duration: 1s, target: 10}, {duration: 11s, target: 10}]
+    - name: whole
+      csv: "0s,30\n6s,30\n7s,10\n18s,10"
+      warmUp: 0s
+  warmUp: 12s
+  arms: [{name: fixed, room: {replicas: 1}}]
+"#;
+
+pub(super) async fn study_runs_each_load(world: &mut World) -> Result<String> {
+    let cluster = world.cluster.clone();
+    cluster.kubectl(&["create", "namespace", "study"]).await?;
+    cluster.apply(STUDY_MANIFEST).await?;
+    let get = async |object: &str, path: &str| {
+        cluster.kubectl(&["get", object, "--namespace=study", &format!("--output=jsonpath={{{path}}}")]).await
+    };
+    let status = async |field: &str| get("chatexperiment/study", &format!(".status.{field}")).await;
+    let has_ended = || async {
+        let summary = status("summary").await?;
+        Ok(if ["Complete", "Failed"].contains(&summary.trim()) { Ok(()) } else { Err(summary) })
+    };
+    cluster.wait_until("the study has ended", 8 * WAIT_TIMEOUT, has_ended).await?;
+    ensure!(status("summary").await?.trim() == "Complete", "{}", status("message").await?);
+    let progress = status("progress").await?;
+    ensure!(progress.trim() == "2/2", "the progress does not count the runs of both loads: {progress}");
+
+    let summary = get("configmap/study-results", r".data.summary\.txt").await?;
+    // The first table has the columns case, arm and waiting.
+    let waiting_percent = |load: &str| {
+        let row = summary.lines().find(|line| line.starts_with(load))?;
+        row.split_whitespace().nth(2)?.trim_matches(['<', '%']).parse::<f64>().ok()
+    };
+    ensure!(
+        waiting_percent("whole").is_some_and(|percent| percent > 10.0),
+        "the load without a warm-up does not show the overload: {summary}"
+    );
+    ensure!(
+        waiting_percent("warmed").is_some_and(|percent| percent < 5.0),
+        "the metrics include the warm-up: {summary}"
+    );
+    for file in [r"by-case\.csv", r"overall\.csv", r"report\.html"] {
+        let contents = get("configmap/study-results", &format!(r".binaryData.{file}\.gz")).await?;
+        ensure!(!contents.trim().is_empty(), "the results lack {file}");
+    }
+    cluster.delete_namespaces(&["study"]).await?;
+    Ok(summary)
+}
+
 /// Manifest of a ChatExperiment that tests autoscaling of a stateless and a stateful room.
 ///
 /// The load first rises above the initial capacity of both rooms, which forces a scale-up. It then stays low

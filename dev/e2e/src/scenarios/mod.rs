@@ -213,6 +213,7 @@ scenarios! {
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
     multi_node::room_uses_jetstream [] "a room with its log in an external NATS JetStream is scaled and rolled out, and the server restarts",
     experiment::experiment_compares_rooms [Long] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
+    experiment::study_runs_each_load [Long] "an experiment with two loads reports each of them, and its metrics exclude the warm-up",
     experiment::objective_scales_both_shapes [Long] "configured only with an objective, the autoscaler grows and shrinks a stateless and a stateful room across an operator restart and a rollout, and no message is lost",
     cluster_policies::quota_refuses_the_pods [] "a quota rejects the pods: the rooms report it, and start once it is raised",
     helm_changes::helm_takes_back_manual_changes [Long] "after `kubectl patch`, `scale` and `delete`, the documented steps return a room to Helm",

@@ -37,8 +37,8 @@ const CORE_SCENARIOS: [&str; 11] = [
 pub(super) enum Part {
     /// Run `cargo xtask test`, followed by `cargo xtask test --extended`.
     Everyday,
-    /// Run the randomized tests with more seeds: 2,000 for the simulation and 500 for the permission model.
-    /// Also run each IRC transcript test in its own stateful room.
+    /// Run the randomized tests with more seeds: 2,000 for the simulation, 500 for the permission model and 1,000 for
+    /// the autoscaler. Also run each IRC transcript test in its own stateful room.
     Seeds,
     /// Check that the simulation detects deliberately injected bugs.
     KnownBugs,
@@ -158,6 +158,14 @@ fn run_more_seeds(runner: &Runner) -> Result<()> {
             .env("SIMULATION_SEEDS", "2000")
             .env("RIGHTS_SEEDS", "500")
             .env("ALL_TRANSCRIPTS", "1")
+            .run()
+    })?;
+    runner.run("the autoscaler's properties on more seeds", LONG_TIMEOUT, || {
+        tools
+            .nextest_command()?
+            .args(["--workspace", "--test=autoscaler", "--profile", "long"])
+            .args(["--filterset", "test(/^combinations::/)"])
+            .env("AUTOSCALER_SEEDS", "1000")
             .run()
     })
 }

@@ -16,16 +16,6 @@ const RECONNECT_PERIOD: Duration = Duration::from_secs(10);
 /// Once this limit is reached, the lower bound of the demand is taken as the demand. Without a limit, the buffer could
 /// grow for days in a room that is full at its maximum size.
 const MAX_PENDING_STEPS: usize = 360;
-/// Maximum factor by which an overloaded room grows in one scale-up.
-const MAX_OVERLOAD_GROWTH: f64 = 2.5;
-
-/// The estimated load of one step, in clients.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DemandStep {
-    pub(super) demand: f64,
-    /// Upper estimate of the clients that were waiting because the room was overloaded.
-    pub(super) waiting: f64,
-}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct DemandEstimator {
@@ -44,8 +34,6 @@ pub(super) struct DemandEstimator {
     pending_steps: Vec<f64>,
     /// Whether the room is full because its demand is too high, and not merely because nodes were lost.
     is_overloaded: bool,
-    /// Whether the room was overloaded during any of the pending steps.
-    was_overloaded: bool,
     unobservable_until: Duration,
     /// The estimates at the end of the last two steps, latest first.
     recent_estimates: [f64; 2],
@@ -62,7 +50,7 @@ impl DemandEstimator {
         is_full: bool,
         fluctuation: &Fluctuation,
         now: Duration,
-    ) -> Vec<DemandStep> {
+    ) -> Vec<f64> {
         let (serving, replicas) = (observation.accepting_nodes().count(), observation.replicas as usize);
         // After the operator starts, the nodes' first reports arrive one by one.
         let expected_nodes =
@@ -74,7 +62,6 @@ impl DemandEstimator {
         let has_risen = clients - known > fluctuation.significant_change(known);
         let has_lost_nodes = serving < self.serving_nodes_when_known.min(replicas);
         self.is_overloaded = is_full && (has_risen || !has_lost_nodes);
-        self.was_overloaded |= self.is_overloaded;
         self.serving_nodes = serving;
         self.clients = clients;
         self.step_peak = self.step_peak.max(clients);
@@ -105,16 +92,12 @@ impl DemandEstimator {
     ///
     /// Demand is interpolated linearly from the last known value to the current demand, `to`. An estimate is never
     /// lower than the step's client count.
-    fn interpolate_pending_steps(&mut self, to: f64) -> Vec<DemandStep> {
+    fn interpolate_pending_steps(&mut self, to: f64) -> Vec<f64> {
         let steps = std::mem::take(&mut self.pending_steps);
-        let was_overloaded = std::mem::take(&mut self.was_overloaded);
         let count = steps.len() as f64;
         let from = self.known_demand.replace(to).unwrap_or(to);
-        let estimate = |(index, clients): (usize, f64)| DemandStep {
-            demand: clients.max(from + (to - from) * (index + 1) as f64 / count),
-            // Assume the worst case, in which all clients arrived in the first step.
-            waiting: if was_overloaded { (to - clients).max(0.0) } else { 0.0 },
-        };
+        let estimate =
+            |(index, clients): (usize, f64)| clients.max(from + (to - from) * (index + 1) as f64 / count);
         steps.into_iter().enumerate().map(estimate).collect()
     }
 
@@ -137,6 +120,6 @@ impl DemandEstimator {
         let demand = self.estimate();
         let rise_per_step = (demand - self.recent_estimates[1]).max(0.0) / 2.0;
         let extrapolated = demand + rise_per_step * horizon.div_duration_f64(STEP);
-        self.is_overloaded.then_some(extrapolated.min(MAX_OVERLOAD_GROWTH * demand))
+        self.is_overloaded.then_some(extrapolated)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::fluctuation::Fluctuation;
+use super::fluctuation::{self, Fluctuation};
 use crate::{Observation, Policy, window::SlidingMax};
 
 /// Period over which a fall is measured, unless the stabilization window is shorter.
@@ -24,6 +24,9 @@ pub(super) fn detection_period(policy: &Policy) -> Duration {
 pub(super) struct FallDetector {
     /// Connection counts of the last detection period.
     recent_connections: SlidingMax<f64>,
+    /// The maximum of `recent_connections`.
+    recent_peak: f64,
+    is_rising: bool,
     /// Connection counts of the last two detection periods.
     earlier_connections: SlidingMax<f64>,
     /// Connection counts from before the recent sudden falls.
@@ -45,7 +48,11 @@ impl FallDetector {
     ) -> f64 {
         let connected = observation.total_connections() as f64;
         let period = detection_period(policy);
+        // A few more clients may return than were cut off.
+        let recovered_level = self.held_level + fluctuation::max_random_change(self.held_level);
+        self.is_rising = connected > self.recent_peak.max(recovered_level);
         let recent_peak = self.recent_connections.push(connected, now, period);
+        self.recent_peak = recent_peak;
 
         // Keep the level from before a fall until the room is healthy, because clients may be unable to return.
         let level_before = if observation.is_healthy_and_fully_reported() {
@@ -69,6 +76,12 @@ impl FallDetector {
             policy.scale_down_window - period,
         );
         connected.max(self.held_level)
+    }
+
+    /// Returns whether the latest connection count is the highest of the detection period. Clients that return
+    /// after a sudden fall are no rise.
+    pub(super) fn is_rising(&self) -> bool {
+        self.is_rising
     }
 
     pub(super) fn start_stabilization(&mut self, policy: &Policy, now: Duration) {

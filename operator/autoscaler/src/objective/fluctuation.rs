@@ -1,49 +1,85 @@
-//! Measures how much a room's load normally fluctuates, to tell outages and rushes from noise.
+//! Measures a room's typical load and how much the load normally fluctuates, to tell outages and rushes from noise.
+//!
+//! Both measures are medians, so a burst or an outage does not change them, however large it is.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
-/// Time constant of the measurement, in samples. This equals three hours.
-const MEMORY_SAMPLES: f64 = 180.0;
+/// Number of samples over which the medians are taken. A median follows a lasting change after half as many.
+const WINDOW_SAMPLES: usize = 60;
+/// A change counts as noise only as far as it differs from the change this many samples earlier. A steady rise or
+/// decline is therefore not noise.
+const TREND_LAG_SAMPLES: usize = 5;
 /// Minimum size of a significant change, as a fraction of the load.
 const MIN_CHANGE_FRACTION: f64 = 0.05;
 /// Minimum size of a significant change, in standard deviations of a Poisson-distributed client count.
 const MIN_CHANGE_SIGMAS: f64 = 4.0;
-/// Minimum size of a significant change, in standard deviations of the measured noise.
-const MIN_CHANGE_NOISE_MULTIPLE: f64 = 7.0;
+/// Minimum size of a significant change, as a multiple of the measured noise.
+const MIN_CHANGE_NOISE_MULTIPLE: f64 = 14.0;
 
-#[derive(Clone, Copy, Debug, Default)]
+/// All lists of samples have the latest sample first.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Fluctuation {
-    /// Moving average of the squared second difference of the samples, divided by the load.
-    ///
-    /// The second difference ignores a steady rise or decline. The division keeps the noise of a busy afternoon
-    /// from hiding an outage at night.
-    noise_variance: f64,
-    /// The last two samples of the connection count, latest first.
-    samples: [Option<f64>; 2],
+    loads: VecDeque<f64>,
+    /// Differences between consecutive loads.
+    changes: VecDeque<f64>,
+    /// The changes without their trend, as fractions of the load.
+    noise_samples: VecDeque<f64>,
+    typical_load: f64,
+    noise: f64,
     next_sample_at: Duration,
 }
 
 impl Fluctuation {
-    pub(super) fn observe(&mut self, connections: f64, now: Duration) {
+    /// Records the number of `clients`. It must include the clients that a recent sudden fall has cut off, so that
+    /// outages never make the next outage look normal.
+    pub(super) fn observe(&mut self, clients: f64, now: Duration) {
         if now < self.next_sample_at {
             return;
         }
         self.next_sample_at = now + SAMPLE_INTERVAL;
-        if let [Some(last), Some(before_last)] = self.samples {
-            let load = connections.max(last).max(before_last).max(1.0);
-            let second_difference = (connections - 2.0 * last + before_last).abs();
-            // Clip the sample, so that one outage does not make the next outage look normal.
-            let sample = second_difference.min(self.significant_change(load)).powi(2) / load;
-            self.noise_variance += (sample - self.noise_variance) / MEMORY_SAMPLES;
+        if let Some(&previous) = self.loads.front() {
+            self.record_change(previous, clients);
         }
-        self.samples = [Some(connections), self.samples[0]];
+        self.loads.push_front(clients);
+        self.loads.truncate(WINDOW_SAMPLES);
+        self.typical_load = median(&self.loads);
+    }
+
+    fn record_change(&mut self, from: f64, to: f64) {
+        let change = to - from;
+        self.changes.push_front(change);
+        // Missing samples count as zero: a room is assumed to be calm until it has proven to be noisy.
+        self.changes.resize(TREND_LAG_SAMPLES + 1, 0.0);
+        let without_trend = change.abs().min((change - self.changes[TREND_LAG_SAMPLES]).abs());
+        self.noise_samples.push_front(without_trend / from.max(to).max(1.0));
+        self.noise_samples.resize(WINDOW_SAMPLES, 0.0);
+        self.noise = median(&self.noise_samples);
+    }
+
+    pub(super) fn typical_load(&self) -> f64 {
+        self.typical_load
     }
 
     /// Returns the number of clients by which a load of `clients` must change to stand out from the room's
     /// normal fluctuation.
     pub(super) fn significant_change(&self, clients: f64) -> f64 {
-        let sigmas = MIN_CHANGE_SIGMAS.max(MIN_CHANGE_NOISE_MULTIPLE * self.noise_variance.sqrt());
-        (MIN_CHANGE_FRACTION * clients).max(sigmas * clients.sqrt())
+        (MIN_CHANGE_NOISE_MULTIPLE * self.noise * clients).max(min_significant_change(clients))
     }
+}
+
+/// Returns the number of clients by which a load of `clients` must change to stand out in a room without noise.
+pub(super) fn min_significant_change(clients: f64) -> f64 {
+    (MIN_CHANGE_FRACTION * clients).max(max_random_change(clients))
+}
+
+/// Returns the largest change of a load of `clients` that random arrivals and departures explain.
+pub(super) fn max_random_change(clients: f64) -> f64 {
+    MIN_CHANGE_SIGMAS * clients.sqrt()
+}
+
+/// Returns the lower median of at least one sample.
+fn median(samples: &VecDeque<f64>) -> f64 {
+    let mut values: Vec<f64> = samples.iter().copied().collect();
+    *values.select_nth_unstable_by((samples.len() - 1) / 2, f64::total_cmp).1
 }

@@ -1,116 +1,148 @@
-//! Forecasts the change in demand over the time that new nodes need to start, and measures the forecast error.
+//! Forecasts the change in demand over the time that new nodes need to start, and learns from its errors how much
+//! headroom the forecast needs.
 //!
-//! The model is autoregressive, and is fitted by online ridge regression. Its three features are:
+//! The forecast adds two kinds of rise to the demand:
 //!
-//! - the trend over the last [`SHORT_TREND_STEPS`] steps, scaled to the horizon,
-//! - the change over the last horizon,
-//! - the distance to the typical demand, to which a noisy load reverts.
+//! - Trend: a rising load keeps its pace.
+//! - Mean reversion: a load that is below its typical value returns to that value.
 //!
-//! The coefficients are refitted at every step, so a feature that does not predict this room's load gets a
-//! coefficient near zero.
+//! Each rise has a weight, which is learned from how much of such rises came true in this room. A fall is never
+//! forecast, because nodes can be removed at once when it happens.
 
 use std::{collections::VecDeque, time::Duration};
 
 use super::{
-    STEP,
-    fluctuation::Fluctuation,
-    regression::{FEATURE_COUNT, RidgeRegression},
-    start_time::MAX_START_TIME,
+    LEARNING_DECAY, STEP,
+    headroom::{ErrorDistribution, ForecastOutcome},
 };
 
-const SHORT_TREND_STEPS: usize = 2;
-/// Number of steps kept in the history. It covers the longest forecast horizon.
-const HISTORY_STEPS: usize = 2 * (MAX_START_TIME.as_secs() / STEP.as_secs()) as usize;
-/// Time constant of the typical demand, in steps. This equals three hours.
-const TYPICAL_DEMAND_STEPS: f64 = 2_160.0;
-/// Time constant of the error variance, in steps. This equals one hour.
-const ERROR_VARIANCE_STEPS: f64 = 720.0;
-/// A sample gets half weight in the regression if its size is this many times the forecast error.
-const OUTLIER_SCALE: f64 = 5.0;
+/// Largest rise within one step that may be random, as a multiple of the mean difference between consecutive rises.
+/// This is 3.4 standard deviations of a random rise.
+const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.0;
+/// A kind of rise gets the full weight if at least this share of it came true. The share is below 1 because a
+/// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.
+const FULL_WEIGHT_SHARE: f64 = 0.5;
+
+/// While the load rises, the room has free capacity for the rise of this period. Otherwise, only the newest node has
+/// free connection slots, and in a large room each new client needs many attempts to reach that node.
+const SPARE_CAPACITY_PERIOD: Duration = Duration::from_secs(60);
 
 /// A forecast of the demand. Amounts are in clients.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Prediction {
-    /// Expected change of the demand over the forecast horizon.
+    /// Expected rise of the demand over the forecast horizon.
     pub(super) change: f64,
-    /// Expected root mean square error of `change`.
-    pub(super) error: f64,
-    /// Geometric moving average of the demand. Unlike an arithmetic mean, it is hardly raised by a burst.
-    pub(super) typical_demand: f64,
+    /// Capacity that the objective requires in addition to the expected demand.
+    pub(super) headroom: f64,
+    /// Free capacity that the trend needs. See [`SPARE_CAPACITY_PERIOD`].
+    pub(super) spare_for_trend: f64,
+}
+
+/// What a forecast depends on besides the demand.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Conditions {
+    pub(super) horizon: Duration,
+    pub(super) typical_load: f64,
+    /// Demand that the seasonal model expects within the horizon.
+    pub(super) seasonal_forecast: f64,
+    /// Fraction of their time that clients may wait.
+    pub(super) allowed_waiting: f64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forecaster {
-    /// The most recent steps, latest first.
+    /// The steps of the last horizon, latest first.
     history: VecDeque<TimeStep>,
-    regression: RidgeRegression,
-    log_demand: MovingAverage,
-    /// Moving average of the squared forecast error, divided by the demand. The division lets the error follow
-    /// the size of the load.
-    variance_per_client: MovingAverage,
+    /// Number of the latest steps whose demand was observed and not interpolated.
+    observed_steps: usize,
+    /// Mean difference between the rises of consecutive steps, divided by the square root of the demand. It is larger
+    /// if sessions are short.
+    jitter: Ratio,
+    /// Share of the rises by the trend that came true.
+    trend_share: Ratio,
+    /// Share of the rises by mean reversion that came true.
+    reversion_share: Ratio,
+    errors: ErrorDistribution,
 }
 
 /// The demand of one step, and the forecasts that were made in that step.
 #[derive(Clone, Copy, Debug)]
 struct TimeStep {
     demand: f64,
-    features: [f64; FEATURE_COUNT],
+    /// The rise by the trend, before weighting.
+    trend: f64,
+    /// The rise by mean reversion, before weighting.
+    reversion: f64,
     prediction: Prediction,
     seasonal_forecast: f64,
+    /// See [`ForecastOutcome::level`].
+    level: f64,
 }
 
 impl Forecaster {
-    /// Records the `demand` of the latest step, and forecasts the demand `horizon` ahead.
-    ///
-    /// `seasonal_forecast` is the demand that the seasonal model expects within `horizon`.
-    pub(super) fn update(
-        &mut self,
-        demand: f64,
-        seasonal_forecast: f64,
-        fluctuation: &Fluctuation,
-        horizon: Duration,
-    ) {
-        // The demand drops at once when the clients of a sudden fall are no longer expected back. That drop is
-        // neither a trend nor a forecast error.
-        let has_dropped =
-            |previous: &TimeStep| previous.demand - demand > fluctuation.significant_change(previous.demand);
-        if self.history.front().is_some_and(has_dropped) {
-            self.clear_history();
+    /// Records the demand of the latest `steps`, and forecasts the demand one horizon ahead. All steps but the last
+    /// are interpolated.
+    pub(super) fn update(&mut self, steps: &[f64], conditions: Conditions, now: Duration) {
+        for &demand in steps {
+            self.observed_steps = if steps.len() > 1 { 1 } else { self.observed_steps.saturating_add(1) };
+            self.record_step(demand, conditions, now);
         }
+    }
+
+    fn record_step(&mut self, demand: f64, conditions: Conditions, now: Duration) {
+        let Conditions { horizon, typical_load, seasonal_forecast, allowed_waiting } = conditions;
         let horizon_steps = horizon.div_duration_f64(STEP).round() as usize;
         if let Some(&earlier) = self.history.get(horizon_steps - 1) {
-            self.learn(&earlier, demand);
+            self.learn(&earlier, demand, horizon, now);
         }
-        self.log_demand.add(demand.ln_1p(), TYPICAL_DEMAND_STEPS);
-        let typical_demand = self.log_demand.value.exp_m1();
-        let trend = |steps: usize| {
-            let change = self.history.get(steps - 1).map_or(0.0, |earlier| demand - earlier.demand);
-            change * horizon_steps as f64 / steps as f64
+        let trend = self.extrapolate_rise(demand, horizon_steps);
+        let reversion = (typical_load - demand).max(0.0);
+        let weighted_trend = weight(self.trend_share) * trend;
+        let change = weighted_trend + weight(self.reversion_share) * reversion;
+        // If the load reverts to its typical value, its headroom neither vanishes in a dip nor multiplies in a burst.
+        let level = (demand + weight(self.reversion_share) * (typical_load - demand)).max(1.0);
+        let headroom = level * self.errors.relative_headroom(allowed_waiting);
+        let spare_for_trend = weighted_trend * SPARE_CAPACITY_PERIOD.div_duration_f64(horizon);
+        let prediction = Prediction { change, headroom, spare_for_trend };
+        self.history.push_front(TimeStep { demand, trend, reversion, prediction, seasonal_forecast, level });
+        self.history.truncate(horizon_steps);
+    }
+
+    /// Returns how much the demand rises within the horizon if it keeps its current pace.
+    ///
+    /// The pace is the smaller rise of the last two steps, so a jump that is already over is not extrapolated.
+    /// Extrapolation also multiplies random arrivals. A pace that could be random therefore counts only as far as the
+    /// rise over the last horizon confirms it.
+    fn extrapolate_rise(&mut self, demand: f64, horizon_steps: usize) -> f64 {
+        // Interpolated steps always rise smoothly, so they do not show whether the demand is still rising.
+        let rise = |steps: usize| {
+            let earlier = self.history.iter().take(steps.min(self.observed_steps)).next_back();
+            earlier.map_or(0.0, |earlier| demand - earlier.demand)
         };
-        let features = [trend(SHORT_TREND_STEPS), trend(horizon_steps), typical_demand - demand];
-        // The lower bound is the variance of a Poisson distribution, because users come and go at random.
-        let error = (self.variance_per_client.value.max(1.0) * demand.max(1.0)).sqrt();
-        let prediction = Prediction { change: self.regression.predict(features), error, typical_demand };
-        self.history.push_front(TimeStep { demand, features, prediction, seasonal_forecast });
-        self.history.truncate(HISTORY_STEPS);
+        let (latest, previous) = (rise(1), rise(2) - rise(1));
+        let (pace, confirmed) = (latest.min(previous), rise(horizon_steps));
+        let sigma = demand.sqrt();
+        self.jitter.record((latest - previous).abs(), sigma);
+        let may_be_random = pace <= MAX_RANDOM_RISE_MULTIPLE * self.jitter.value() * sigma;
+        let extrapolated = pace * horizon_steps as f64;
+        let trend = if may_be_random { extrapolated.min(confirmed) } else { extrapolated };
+        trend.max(0.0)
     }
 
     /// Compares the forecast that was made one horizon `earlier` with the actual `demand`, and updates the
-    /// regression and the error variance.
-    fn learn(&mut self, earlier: &TimeStep, demand: f64) {
-        let features = earlier.features.map(|feature| feature / earlier.prediction.error);
-        let change = (demand - earlier.demand) / earlier.prediction.error;
-        // Down-weight outliers with the Cauchy function. Otherwise, one burst after a quiet hour would
-        // outweigh all other samples.
-        let [short_trend, trend, _] = features;
-        let squared_size = short_trend.powi(2) + trend.powi(2) + change.powi(2);
-        self.regression.add(features, change, 1.0 / (1.0 + squared_size / OUTLIER_SCALE.powi(2)));
+    /// weights and the distribution of the errors.
+    fn learn(&mut self, earlier: &TimeStep, demand: f64, horizon: Duration, now: Duration) {
+        let actual_change = demand - earlier.demand;
+        self.trend_share.record(actual_change, earlier.trend);
+        self.reversion_share.record(actual_change, earlier.reversion);
 
         // A rise that the seasonal model predicted is not an error, because the room had capacity for it.
-        let expected = earlier.demand + earlier.prediction.change;
-        let error = demand - demand.clamp(expected, expected.max(earlier.seasonal_forecast));
-        let variance_per_client = error.powi(2) / demand.max(earlier.demand).max(expected).max(1.0);
-        self.variance_per_client.add(variance_per_client, ERROR_VARIANCE_STEPS);
+        let expected = (earlier.demand + earlier.prediction.change).max(earlier.seasonal_forecast);
+        let shortfall = (demand - expected).max(0.0);
+        let is_observed = self.observed_steps > self.history.len();
+        let is_calm = is_observed && actual_change <= 0.0;
+        let outcome = ForecastOutcome { demand, shortfall, level: earlier.level, is_calm };
+        self.errors.record(outcome, horizon, now);
     }
 
     /// Returns the latest forecast. All its values are 0 if no demand has been recorded.
@@ -118,22 +150,41 @@ impl Forecaster {
         self.history.front().map(|step| step.prediction).unwrap_or_default()
     }
 
+    /// Returns the demand of one horizon ago, or the earliest demand if the history is shorter.
+    pub(super) fn earlier_demand(&self) -> Option<f64> {
+        self.history.back().map(|step| step.demand)
+    }
+
+    /// Forgets the recent demand, so that the next demand is neither a trend nor a forecast error.
     pub(super) fn clear_history(&mut self) {
         self.history.clear();
     }
 }
 
-/// An exponential moving average. Until it has as many samples as its time constant, it is their plain mean.
-#[derive(Clone, Copy, Debug, Default)]
-struct MovingAverage {
-    value: f64,
-    samples: f64,
+/// Returns the weight of a kind of rise in the forecast, from 0 to 1.
+fn weight(share_that_came_true: Ratio) -> f64 {
+    (share_that_came_true.value() / FULL_WEIGHT_SHARE).clamp(0.0, 1.0)
 }
 
-impl MovingAverage {
-    /// Adds a sample. `time_constant` is a number of samples.
-    fn add(&mut self, sample: f64, time_constant: f64) {
-        self.samples = (self.samples + 1.0).min(time_constant);
-        self.value += (sample - self.value) / self.samples;
+/// A ratio of two sums, with exponential forgetting.
+#[derive(Clone, Copy, Debug, Default)]
+struct Ratio {
+    numerator: f64,
+    denominator: f64,
+}
+
+impl Ratio {
+    /// Adds a sample to both sums, unless its `denominator` is 0.
+    fn record(&mut self, numerator: f64, denominator: f64) {
+        self.numerator *= LEARNING_DECAY;
+        self.denominator *= LEARNING_DECAY;
+        if denominator > 0.0 {
+            self.numerator += numerator;
+            self.denominator += denominator;
+        }
+    }
+
+    fn value(self) -> f64 {
+        self.numerator / self.denominator.max(1.0)
     }
 }

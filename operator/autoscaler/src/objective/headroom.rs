@@ -1,74 +1,127 @@
 //! Computes the headroom that keeps the clients' waiting time within the objective.
 //!
-//! In inventory control, this is the safety stock for a fill rate: the headroom for which the expected number
-//! of waiting clients is the allowed fraction of the demand.
+//! In inventory control, this is the safety stock for a fill rate. It is computed by historical simulation: the
+//! headroom is the smallest one with which the recent forecast errors would have met the objective. A forecast that
+//! was too high never adds headroom.
 
-use super::{demand::DemandStep, forecaster::Prediction};
+use std::time::Duration;
 
-/// Shape of the Lomax (Pareto type II) tail that is assumed for forecast errors. A smaller value is a heavier
-/// tail.
+use super::{LEARNING_DECAY, PEAK_WINDOW};
+use crate::window::SlidingMax;
+
+/// Number of bins in the histogram of the forecast errors.
+const BIN_COUNT: usize = 32;
+/// Fraction of the allowed waiting time that the headroom plans for. The rest is a reserve for surges that are
+/// larger than all earlier surges.
+const PLANNED_BUDGET_FRACTION: f64 = 0.6;
+/// Maximum headroom, as a multiple of the level of the load. No headroom covers every burst, so this bounds what
+/// bursts cost.
+const MAX_RELATIVE_HEADROOM: f64 = 1.25;
+/// An error counts for at most this multiple of the largest error of an earlier surge.
+const MAX_PRECEDENT_MULTIPLE: f64 = 2.0;
+/// Shape of the Pareto distribution that is assumed for errors larger than those observed. The largest of `n` errors then
+/// grows like `n^(1 / TAIL_SHAPE)`.
 const TAIL_SHAPE: f64 = 4.0;
-/// Lower bound of [`max_headroom`], as a fraction of the current demand.
-const HEADROOM_LIMIT_DEMAND_FRACTION: f64 = 0.5;
-/// Value of [`max_headroom`] far below the day's peak, as a multiple of the typical demand.
-const HEADROOM_LIMIT_TYPICAL_MULTIPLE: f64 = 2.0;
-/// Fraction of the allowed waiting time that the feedback aims to use. The rest is a reserve for surges.
-const PLANNED_BUDGET_FRACTION: f64 = 0.25;
-/// Maximum factor by which the feedback tightens or loosens the objective.
-const MAX_CORRECTION: f64 = 4.0;
-/// Time constant of the measured waiting time, in steps. This equals one day.
-const WAITING_MEMORY_STEPS: f64 = 17_280.0;
-/// Weight of the prior, in steps. The prior is a correction factor of 1, and its weight equals one hour.
-const PRIOR_STEPS: f64 = 720.0;
 
-/// Sizes the headroom from the forecast error, with feedback from the waiting time of the last day.
+/// The result of one forecast. Amounts are in clients.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ForecastOutcome {
+    pub(super) demand: f64,
+    /// Amount by which the demand exceeded the forecast, or 0.
+    pub(super) shortfall: f64,
+    /// Size of the load when the forecast was made, without dips and bursts that are expected to pass. Errors are
+    /// assumed to be proportional to it.
+    pub(super) level: f64,
+    /// Whether the demand did not rise within the horizon. This is false if the demand could not always be observed.
+    pub(super) is_calm: bool,
+}
+
+/// The distribution of the forecast errors, with exponential forgetting. An error is a shortfall divided by its level.
 #[derive(Clone, Debug, Default)]
-pub(super) struct HeadroomPlanner {
-    /// Exponentially weighted number of recorded steps.
-    steps: f64,
-    /// Exponentially weighted sum of the clients of those steps.
-    clients: f64,
-    /// Exponentially weighted sum of the waiting clients of those steps.
-    waiting_clients: f64,
+pub(super) struct ErrorDistribution {
+    /// Histogram of the errors, in ascending order. The last bin includes all errors above the maximum headroom.
+    bins: [Bin; BIN_COUNT],
+    /// Sum of the demand of all outcomes.
+    demand: f64,
+    /// Weight of the recorded outcomes, from 0 at the start towards 1 for an endless history.
+    history_weight: f64,
+    surges: Surges,
 }
 
-impl HeadroomPlanner {
-    pub(super) fn record(&mut self, step: DemandStep) {
-        let decay = 1.0 - 1.0 / WAITING_MEMORY_STEPS;
-        self.steps = self.steps * decay + 1.0;
-        self.clients = self.clients * decay + step.demand;
-        self.waiting_clients = self.waiting_clients * decay + step.waiting;
+/// Sums over the outcomes whose errors are of similar size.
+#[derive(Clone, Copy, Debug, Default)]
+struct Bin {
+    level: f64,
+    shortfall: f64,
+}
+
+impl ErrorDistribution {
+    pub(super) fn record(&mut self, outcome: ForecastOutcome, horizon: Duration, now: Duration) {
+        for bin in &mut self.bins {
+            bin.level *= LEARNING_DECAY;
+            bin.shortfall *= LEARNING_DECAY;
+        }
+        self.demand = self.demand * LEARNING_DECAY + outcome.demand;
+        self.history_weight = self.history_weight * LEARNING_DECAY + (1.0 - LEARNING_DECAY);
+
+        let error = outcome.shortfall / outcome.level;
+        self.surges.record(error, outcome.is_calm, horizon, now);
+        let error = error.min(self.surges.max_planned_error());
+        let position = error / MAX_RELATIVE_HEADROOM;
+        let bin = &mut self.bins[((position * BIN_COUNT as f64) as usize).min(BIN_COUNT - 1)];
+        bin.level += outcome.level;
+        bin.shortfall += error * outcome.level;
     }
 
-    /// Returns the headroom, in clients, with which clients wait at most `allowed_waiting` of their time.
+    /// Returns the headroom for an objective, as a multiple of the level of the load. `allowed_waiting` is the
+    /// fraction of their time that clients may wait.
     ///
-    /// With the forecast error `s` and the tail shape `a`, the expected number of waiting clients for the
-    /// headroom `h` is `s / 2 * (1 + h / (a * s))^-a`. This function solves that for `h`.
-    pub(super) fn headroom(
-        &self,
-        allowed_waiting: f64,
-        prediction: &Prediction,
-        demand: f64,
-        peak_demand: f64,
-    ) -> f64 {
-        let allowed_waiting_clients = allowed_waiting / self.correction(allowed_waiting) * demand.max(1.0);
-        let required_reduction = prediction.error / 2.0 / allowed_waiting_clients;
-        let headroom = TAIL_SHAPE * prediction.error * (required_reduction.powf(TAIL_SHAPE.recip()) - 1.0);
-        headroom.clamp(0.0, max_headroom(demand, prediction.typical_demand, peak_demand))
-    }
-
-    /// Returns the factor by which to tighten the objective: the ratio of the measured to the planned waiting
-    /// time. It corrects for a load whose errors have a heavier or lighter tail than assumed.
-    fn correction(&self, allowed_waiting: f64) -> f64 {
-        let measured = self.waiting_clients / self.clients.max(1.0);
-        let ratio = measured / (PLANNED_BUDGET_FRACTION * allowed_waiting);
-        let ratio_with_prior = (ratio * self.steps + PRIOR_STEPS) / (self.steps + PRIOR_STEPS);
-        ratio_with_prior.clamp(MAX_CORRECTION.recip(), MAX_CORRECTION)
+    /// With the headroom `h`, the waiting clients add up to `Σ max(0, shortfall − h · level)`. That sum is the
+    /// maximum of `Σ shortfall − h · Σ level` over the tails of the histogram, so every tail is a lower bound for `h`.
+    pub(super) fn relative_headroom(&self, allowed_waiting: f64) -> f64 {
+        let budget = PLANNED_BUDGET_FRACTION * allowed_waiting * self.demand;
+        let mut tail = Bin::default();
+        let mut headroom = 0.0;
+        for bin in self.bins.iter().rev() {
+            tail.level += bin.level;
+            tail.shortfall += bin.shortfall;
+            if tail.shortfall - headroom * tail.level > budget {
+                headroom = (tail.shortfall - budget) / tail.level;
+            }
+        }
+        // A short history lacks the largest errors.
+        let extrapolation = self.history_weight.max(f64::EPSILON).powf(-TAIL_SHAPE.recip());
+        (extrapolation * headroom).min(self.surges.max_planned_error()).min(MAX_RELATIVE_HEADROOM)
     }
 }
 
-/// Returns the upper limit of the headroom. No headroom covers every burst, so this bounds what a burst costs.
-fn max_headroom(demand: f64, typical_demand: f64, peak_demand: f64) -> f64 {
-    let up_to_peak = (HEADROOM_LIMIT_TYPICAL_MULTIPLE * typical_demand).min(peak_demand - demand);
-    (HEADROOM_LIMIT_DEMAND_FRACTION * demand).max(up_to_peak)
+/// Groups consecutive errors into surges, and finds the largest error of the last day's finished surges.
+#[derive(Clone, Debug, Default)]
+struct Surges {
+    /// Largest error of the current surge.
+    peak: f64,
+    peak_at: Duration,
+    earlier_peaks: SlidingMax<f64>,
+    /// The maximum of `earlier_peaks`.
+    precedent: f64,
+}
+
+impl Surges {
+    /// Records an error. A surge ends with the first calm horizon after its peak, so a long ramp is a single surge.
+    fn record(&mut self, error: f64, is_calm: bool, horizon: Duration, now: Duration) {
+        if error > self.peak {
+            self.peak = error;
+            self.peak_at = now;
+        } else if is_calm && now > self.peak_at + horizon {
+            self.precedent = self.earlier_peaks.push(std::mem::take(&mut self.peak), now, PEAK_WINDOW);
+        }
+    }
+
+    /// Returns the largest error that the headroom plans for.
+    ///
+    /// A single surge is no evidence that surges recur, so it hardly adds headroom. The limit also releases the headroom
+    /// a day after the last surge, such as when a daily rush has been learned.
+    fn max_planned_error(&self) -> f64 {
+        MAX_PRECEDENT_MULTIPLE * self.precedent
+    }
 }

@@ -1,4 +1,4 @@
-//! Keeps the random fluctuation of a constant load from scaling the room.
+//! Keeps the fluctuation of a load from scaling the room down and up again.
 //!
 //! Users come and go at random, so the client count is modelled as Poisson-distributed. Its standard
 //! deviation, σ, is the square root of the demand.
@@ -29,6 +29,7 @@ fn sigma(requirement: &Requirement) -> f64 {
 pub(super) struct Hysteresis {
     /// The demand since the last scale-up. Its peak is the upper end of the deadband.
     demand_since_scale_up: SlidingMax<f64>,
+    recent_capacities: SlidingMax<f64>,
 }
 
 impl Hysteresis {
@@ -36,15 +37,25 @@ impl Hysteresis {
         self.demand_since_scale_up = SlidingMax::default();
     }
 
-    /// Records the demand, and returns the capacity that the room must retain because the load may only be
-    /// fluctuating. The result is 0 if the load is declining.
-    pub(super) fn retained_capacity(&mut self, requirement: &Requirement, now: Duration) -> f64 {
+    /// Records the requirement, and returns the capacity that the room must retain because the load may only be
+    /// fluctuating. `headroom` is the headroom for the forecast errors, which is near zero for a smooth load.
+    pub(super) fn retained_capacity(
+        &mut self,
+        requirement: &Requirement,
+        headroom: f64,
+        now: Duration,
+    ) -> f64 {
+        let capacity = requirement.capacity();
+        // A node that is requested again serves no clients for a whole start time.
+        let retention = requirement.forecast.horizon;
+        let for_noise = self.recent_capacities.push(capacity, now, retention).min(capacity + headroom);
+
         let (demand, sigma) = (requirement.forecast.demand, sigma(requirement));
         let below_peak = self.demand_since_scale_up.push(demand, now, PEAK_WINDOW) - demand;
         if below_peak > DEADBAND_SIGMAS * sigma {
-            return 0.0;
+            return for_noise;
         }
         // Within the deadband, retain enough for a return to the peak, with twice the margin of a scale-up.
-        requirement.capacity() + below_peak + 2.0 * sigma
+        for_noise.max(capacity + below_peak + 2.0 * sigma)
     }
 }

@@ -23,7 +23,6 @@ mod forecaster;
 mod headroom;
 mod hysteresis;
 mod node_capacity;
-mod regression;
 mod seasonal;
 mod sizing;
 mod start_time;
@@ -36,8 +35,7 @@ use self::{
     demand::DemandEstimator,
     falls::FallDetector,
     fluctuation::Fluctuation,
-    forecaster::Forecaster,
-    headroom::HeadroomPlanner,
+    forecaster::{Conditions, Forecaster},
     hysteresis::Hysteresis,
     node_capacity::NodeCapacity,
     seasonal::SeasonalModel,
@@ -54,6 +52,11 @@ const STEP: Duration = Duration::from_secs(5);
 /// Minimum headroom, as a fraction of the demand. With less headroom, new clients need several attempts to
 /// reach a node with a free connection slot.
 const MIN_HEADROOM_FRACTION: f64 = 0.03;
+/// Maximum result of extrapolating a rise, as a multiple of the demand. A jump is over within seconds, so its pace says
+/// little about the whole horizon.
+const MAX_EXTRAPOLATED_MULTIPLE: f64 = 2.5;
+/// Forgetting factor per step of the forecast's weights and errors. Its time constant is two days.
+const LEARNING_DECAY: f64 = 1.0 - 1.0 / 34_560.0;
 /// Period over which the peak demand is measured. It is shorter than a day, so that the room has time to
 /// scale down before a peak is 24 hours old.
 const PEAK_WINDOW: Duration = Duration::from_hours(23);
@@ -89,16 +92,11 @@ pub(crate) struct ObjectiveScaler {
     seasonal: SeasonalModel,
     /// Demand that the seasonal model expects within the forecast horizon, or 0 if it expects no rush.
     seasonal_forecast: f64,
-    headroom: HeadroomPlanner,
     hysteresis: Hysteresis,
     /// Replica counts that the load recently required. The room does not scale down below their maximum.
     recent_targets: SlidingMax<u32>,
     checkpoint_tracker: CheckpointTracker,
     last_observed: Option<Duration>,
-    /// End of the stabilization window after the start of the observations.
-    starting_until: Duration,
-    /// Whether the room was less than half full in that window, and has not been full since.
-    may_have_started_in_outage: bool,
 }
 
 impl ObjectiveScaler {
@@ -114,7 +112,7 @@ impl ObjectiveScaler {
         }
         let is_full = is_full(observation, policy);
         self.observe(policy, objective, observation, is_full, now);
-        let requirement = self.requirement(objective, is_full, now);
+        let requirement = self.requirement(is_full, now);
 
         let clients_per_node = self.node_capacity.clients(policy.max_connections);
         let peak = requirement.peak_demand.max(self.seasonal_forecast);
@@ -139,7 +137,6 @@ impl ObjectiveScaler {
     /// The load may have fallen suddenly in the meantime, so the room keeps its nodes as it does after a fall.
     fn start_observing(&mut self, policy: &Policy, now: Duration) {
         self.falls.start_stabilization(policy, now);
-        self.starting_until = now + policy.scale_down_window;
         self.demand = DemandEstimator::default();
         self.forecaster.clear_history();
         self.seasonal.clear_current_slot();
@@ -163,44 +160,47 @@ impl ObjectiveScaler {
     ) {
         self.start_time.observe(observation, now);
         self.node_capacity.observe(observation, policy.max_connections, is_full, now);
-        self.fluctuation.observe(observation.total_connections() as f64, now);
-        let fluctuation = &self.fluctuation;
-        let clients = self.falls.observe(policy, observation, fluctuation, now);
-        let steps = self.demand.observe(clients, observation, is_full, fluctuation, now);
-        let Some(demand) = steps.last().map(|step| step.demand) else { return };
+        let clients = self.falls.observe(policy, observation, &self.fluctuation, now);
+        self.fluctuation.observe(clients, now);
+        let steps = self.demand.observe(clients, observation, is_full, &self.fluctuation, now);
+        let Some(&demand) = steps.last() else { return };
         let horizon = self.horizon();
-        let clients_per_node = self.node_capacity.clients(policy.max_connections);
 
-        // If the autoscaler started during an outage, the returning clients are neither a surge nor a rush.
-        let load_nodes = observation.replicas.saturating_sub(objective.node_failures);
-        let is_half_empty = demand < f64::from(load_nodes) * clients_per_node / 2.0;
-        let was_overloaded = steps.iter().any(|step| step.waiting > 0.0);
-        self.may_have_started_in_outage = now < self.starting_until
-            && !was_overloaded
-            && (self.may_have_started_in_outage || is_half_empty);
-        if self.may_have_started_in_outage {
-            self.forecaster.clear_history();
-            self.seasonal.clear_current_slot();
-        }
-
-        self.seasonal.observe(demand, fluctuation, clients_per_node, now);
+        let rise_within_horizon = demand - self.forecaster.earlier_demand().unwrap_or(demand);
+        self.seasonal.observe(demand, rise_within_horizon, &self.fluctuation, now);
         self.seasonal_forecast = self.seasonal.forecast(demand, now, horizon);
-        for step in steps {
-            self.forecaster.update(step.demand, self.seasonal_forecast, fluctuation, horizon);
-            self.headroom.record(step);
-        }
+        let conditions = Conditions {
+            horizon,
+            typical_load: self.fluctuation.typical_load(),
+            seasonal_forecast: self.seasonal_forecast,
+            allowed_waiting: objective.waiting_percent / 100.0,
+        };
+        self.forecaster.update(&steps, conditions, now);
         self.check_for_unsaved_changes(now);
     }
 
-    fn requirement(&mut self, objective: &Objective, is_full: bool, now: Duration) -> Requirement {
+    /// Returns the capacity that the room needs in addition to the short-term forecast.
+    ///
+    /// The headroom for forecast errors exceeds the day's peak only by the room's normal fluctuation. A room therefore stops growing once it
+    /// serves a new peak.
+    fn headroom(&self, peak_demand: f64) -> f64 {
+        let demand = self.demand.estimate();
+        let normal_fluctuation =
+            self.fluctuation.significant_change(self.fluctuation.typical_load().min(demand));
+        let up_to_peak = (peak_demand - demand).max(normal_fluctuation);
+        let prediction = self.forecaster.prediction();
+        prediction.headroom.min(up_to_peak).max(prediction.spare_for_trend)
+    }
+
+    fn requirement(&mut self, is_full: bool, now: Duration) -> Requirement {
         let (demand, horizon) = (self.demand.estimate(), self.horizon());
         let peak_demand = self.peak_demand.push(demand, now, PEAK_WINDOW);
-        let prediction = self.forecaster.prediction();
-        let allowed_waiting = objective.waiting_percent / 100.0;
-        let headroom = self.headroom.headroom(allowed_waiting, &prediction, demand, peak_demand);
+        let change = self.forecaster.prediction().change;
 
-        let mut expected = (demand + prediction.change).max(0.0);
-        let mut capacity = (expected + headroom).max(demand * (1.0 + MIN_HEADROOM_FRACTION));
+        let max_expected = MAX_EXTRAPOLATED_MULTIPLE * demand;
+        let mut expected = (demand + change).min(max_expected);
+        let demand_capacity = demand * (1.0 + MIN_HEADROOM_FRACTION);
+        let mut capacity = (expected + self.headroom(peak_demand)).max(demand_capacity);
         let seasonal_capacity = self.seasonal_forecast * (1.0 + MIN_HEADROOM_FRACTION);
         let is_seasonal = seasonal_capacity > capacity;
         if is_seasonal {
@@ -208,11 +208,12 @@ impl ObjectiveScaler {
             capacity = seasonal_capacity;
         }
         if let Some(extrapolated) = self.demand.extrapolate_overload(horizon) {
-            expected = expected.max(extrapolated);
+            expected = expected.max(extrapolated.min(max_expected));
             capacity = capacity.max(expected);
         }
         let forecast = Forecast { demand, horizon, expected, headroom: capacity - expected };
-        Requirement { forecast, peak_demand, is_seasonal, is_full }
+        let min_capacity = seasonal_capacity.max(demand_capacity);
+        Requirement { forecast, min_capacity, peak_demand, is_seasonal, is_full }
     }
 
     /// Scales up at once, and scales down only if the lower load can be trusted to last.
@@ -226,11 +227,15 @@ impl ObjectiveScaler {
         let (policy, replicas) = (sizing.policy, observation.replicas);
         let target = sizing.replicas(hysteresis::target_capacity(requirement));
         let recent_target = self.recent_targets.push(target, now, falls::detection_period(policy));
-        if sizing.replicas(requirement.capacity()) > replicas {
+        let retained =
+            self.hysteresis.retained_capacity(requirement, self.headroom(requirement.peak_demand), now);
+        // The short-term forecast and its headroom must not add nodes while the load falls.
+        let is_under_pressure = self.falls.is_rising() || requirement.is_full;
+        let needed = if is_under_pressure { requirement.capacity() } else { requirement.min_capacity };
+        if sizing.replicas(needed) > replicas {
             self.hysteresis.record_scale_up();
             return target;
         }
-        let retained = self.hysteresis.retained_capacity(requirement, now);
         let may_scale_down = observation.is_healthy_and_fully_reported()
             && self.demand.is_known(now)
             && !self.falls.is_stabilizing(now);

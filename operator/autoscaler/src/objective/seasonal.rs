@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::fluctuation::Fluctuation;
+use super::fluctuation::{self, Fluctuation};
 
 /// Time resolution of the model. Slots are numbered from the Unix epoch.
 pub(super) const SLOT: Duration = Duration::from_mins(5);
@@ -21,10 +21,8 @@ const HISTORY_DAYS: usize = 2 * DAYS_PER_WEEK;
 /// Minimum size of a rush, in standard deviations of a Poisson-distributed client count. This is the full range
 /// of a constant load.
 const MIN_RUSH_SIGMAS: f64 = 8.0;
-/// Minimum size of a rush, as a fraction of a node's capacity. A smaller rise is not worth remembering.
-const MIN_RUSH_NODE_FRACTION: f64 = 0.1;
 
-/// A significant rise within one slot: the demand at the start of the slot, and the slot's peak demand.
+/// A rise within one slot: the demand at the start of the slot, and the slot's peak demand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(u32, u32)", into = "(u32, u32)")]
 pub(super) struct Rush {
@@ -55,10 +53,10 @@ pub(super) struct SeasonalModel {
 #[derive(Clone, Copy, Debug)]
 struct CurrentSlot {
     number: u64,
-    /// Demand at the start of this slot.
-    start_demand: f64,
-    /// Demand at the start of the previous slot.
-    previous_start_demand: f64,
+    /// The rise within this slot so far, whether or not it is significant.
+    rise: Rush,
+    /// The number of the previous slot, and the rise within it.
+    previous: Option<(u64, Rush)>,
 }
 
 fn slot_at(time: Duration) -> u64 {
@@ -72,32 +70,36 @@ impl SeasonalModel {
 
     /// Records the `demand` at `now`. Do not call this while demand cannot be observed.
     ///
+    /// A rise is a rush only if it is also steep: `rise_within_horizon`, the rise within one node start, must be
+    /// significant. The short-term forecast serves a gentler rise without holding nodes in advance.
+    ///
     /// A rise counts for the slot of the previous call. A rush that filled the room is thus recorded at the
     /// time at which it began, and not when its clients could finally connect.
     pub(super) fn observe(
         &mut self,
         demand: f64,
+        rise_within_horizon: f64,
         fluctuation: &Fluctuation,
-        clients_per_node: f64,
         now: Duration,
     ) {
         let number = slot_at(now);
-        let current = self.current.get_or_insert(CurrentSlot {
-            number,
-            start_demand: demand,
-            previous_start_demand: demand,
-        });
-        let start_demand = current.start_demand;
-        let min_rise = fluctuation
-            .significant_change(start_demand)
-            .max(MIN_RUSH_SIGMAS * start_demand.sqrt())
-            .max(MIN_RUSH_NODE_FRACTION * clients_per_node);
-        if demand - start_demand > min_rise {
-            let rush = self.rushes.entry(current.number).or_insert(Rush { from: start_demand as u32, to: 0 });
-            rush.to = rush.to.max(demand as u32);
+        let flat = Rush { from: demand as u32, to: demand as u32 };
+        let current = self.current.get_or_insert(CurrentSlot { number, rise: flat, previous: None });
+        current.rise.to = current.rise.to.max(flat.to);
+
+        // A rush can start in one slot and end in the next, so a rise is measured from the previous slot too.
+        let leading_rise = current.previous.filter(|(_, rise)| rise.from < current.rise.from);
+        let from = f64::from(leading_rise.map_or(current.rise.from, |(_, rise)| rise.from));
+        let min_rise =
+            fluctuation.significant_change(from.midpoint(demand)).max(MIN_RUSH_SIGMAS * from.sqrt());
+        let is_steep = rise_within_horizon > fluctuation::min_significant_change(demand);
+        if is_steep && demand - from > min_rise && current.rise.to > current.rise.from {
+            self.rushes.extend(leading_rise);
+            let rush = self.rushes.entry(current.number).or_insert(current.rise);
+            rush.to = rush.to.max(current.rise.to);
         }
         if number != current.number {
-            *current = CurrentSlot { number, start_demand: demand, previous_start_demand: start_demand };
+            *current = CurrentSlot { number, rise: flat, previous: Some((current.number, current.rise)) };
             let oldest = number.saturating_sub(HISTORY_DAYS as u64 * SLOTS_PER_DAY + 1);
             self.rushes.retain(|slot, _| (oldest..=number).contains(slot));
         }
@@ -110,16 +112,15 @@ impl SeasonalModel {
 
     /// Returns the demand that is expected within `horizon` from `now`, or 0 if no rush is expected.
     ///
-    /// The forecast covers the previous slot too, so that the room stays ready for a rush that is a few
-    /// minutes late.
+    /// The forecast covers one more slot on either side, so that the room is ready for a rush that is up to five
+    /// minutes early or late.
     pub(super) fn forecast(&self, demand: f64, now: Duration, horizon: Duration) -> f64 {
         let Some(current) = self.current else { return 0.0 };
-        let base = current.previous_start_demand.min(demand);
-        let (first, last) = (current.number.saturating_sub(1), slot_at(now + horizon));
+        let (first, last) = (current.number.saturating_sub(1), slot_at(now + horizon) + 1);
         // `rises[0]` is the rise of yesterday.
         let rises: [f64; HISTORY_DAYS] = std::array::from_fn(|day| {
             let shift = (day as u64 + 1) * SLOTS_PER_DAY;
-            last.checked_sub(shift).map_or(0.0, |last| self.rise(base, first.saturating_sub(shift), last))
+            last.checked_sub(shift).map_or(0.0, |last| self.rise(demand, first.saturating_sub(shift), last))
         });
         let (last_week, week_before) = rises.split_at(DAYS_PER_WEEK);
         // The last day of each slice is the same weekday as today.
@@ -127,7 +128,7 @@ impl SeasonalModel {
         // The median of these three values is 0 unless the effects of both weeks have the same sign.
         let agreed_effect = second_largest(&[0.0, weekday_effect(last_week), weekday_effect(week_before)]);
         let rise = second_largest(last_week) + agreed_effect;
-        if rise > 0.0 { base + rise } else { 0.0 }
+        if rise > 0.0 { demand + rise } else { 0.0 }
     }
 
     /// Returns the total rise of the rushes in the slots `first` to `last`. The result is limited so that

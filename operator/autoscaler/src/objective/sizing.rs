@@ -10,6 +10,8 @@ const SIZE_CAP_EXTRA_NODES: u32 = 2;
 /// The capacity that a room requires, and the values from which it was computed. Amounts are in clients.
 pub(super) struct Requirement {
     pub(super) forecast: Forecast,
+    /// The part of the capacity that does not depend on the short-term forecast.
+    pub(super) min_capacity: f64,
     /// Highest demand of the last day.
     pub(super) peak_demand: f64,
     /// Whether the capacity is for a rush that the seasonal model expects.

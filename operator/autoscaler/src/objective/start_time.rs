@@ -9,7 +9,7 @@ use crate::Observation;
 const DEFAULT_START_TIME: Duration = Duration::from_secs(90);
 /// Maximum node start time that is recorded. A slower start is ignored, because it probably waited for manual
 /// action such as a quota increase.
-pub(super) const MAX_START_TIME: Duration = Duration::from_secs(15 * 60);
+const MAX_START_TIME: Duration = Duration::from_secs(15 * 60);
 const MAX_MEASUREMENTS: usize = 10;
 
 #[derive(Clone, Debug, Default)]

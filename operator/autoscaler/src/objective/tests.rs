@@ -243,7 +243,7 @@ fn a_stored_checkpoint_provides_the_start_time_and_the_daily_rush() {
         r#"{"savedAt":90000,"nodeStartSeconds":30,"rushes":{"2":[100,1000],"290":[100,1000]},"later":1}"#;
     let autoscaler = Autoscaler::from_checkpoint(serde_json::from_str(stored).unwrap());
     let mut room = Room { autoscaler, now: 48 * HOUR, ..Room::new(100, 0.1, 0) };
-    room.run_for(555, |_| 100);
+    room.run_for(255, |_| 100);
     assert_eq!(room.size(), 2);
     room.run_for(15, |_| 100);
     assert_eq!(room.size(), 11);

@@ -51,7 +51,7 @@ pub(crate) struct Case {
 pub(crate) struct Outcome {
     pub(crate) replicas: Vec<u32>,
     pub(crate) clients: Vec<u32>,
-    waiting: Vec<u32>,
+    pub(crate) waiting: Vec<u32>,
     ideal_replicas: Vec<u32>,
     /// The times at which a checkpoint was stored.
     pub(crate) checkpoints: Vec<usize>,

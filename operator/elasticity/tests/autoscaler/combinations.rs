@@ -1,0 +1,190 @@
+//! Properties that hold for any combination of events. `AUTOSCALER_SEEDS` sets the number of loads per property.
+
+use std::{ops::Range, panic};
+
+use elasticity::simulation::Fault;
+use rand::RngExt;
+
+use crate::{
+    generator::Generator,
+    run::{Case, DAY, HOUR, MINUTE, Outcome},
+};
+
+const DEFAULT_SEEDS: u64 = 8;
+
+/// Checks `property` for every seed, and lists all seeds for which it fails.
+fn for_each_seed(property: fn(Generator)) {
+    let count = std::env::var("AUTOSCALER_SEEDS")
+        .map_or(DEFAULT_SEEDS, |count| count.parse().expect("AUTOSCALER_SEEDS must be a number"));
+    let fails = |seed: &u64| panic::catch_unwind(|| property(Generator::new(*seed))).is_err();
+    let failed: Vec<u64> = (0..count).filter(fails).collect();
+    assert!(failed.is_empty(), "the property fails for the seeds {failed:?}");
+}
+
+/// Returns the periods in which the curve of `case` falls.
+fn falls(case: &Case) -> Vec<Range<usize>> {
+    let (mut start, mut level) = (0, case.initial_clients);
+    let mut falls = Vec::new();
+    for &(duration, next_level) in &case.stages {
+        if next_level < level {
+            falls.push(start..start + duration);
+        }
+        (start, level) = (start + duration, next_level);
+    }
+    falls
+}
+
+/// Asserts that no node is added within `period` while the demand falls and nobody waits.
+///
+/// Random arrivals can outweigh a slow fall, so the demand counts as falling only if it is below its value of 15 seconds
+/// or of one minute ago. Nobody may have waited since then, because an autoscaler cannot count waiting clients.
+fn assert_no_growth_while_falling(case: &Case, outcome: &Outcome, period: &Range<usize>) {
+    for second in falls(case).into_iter().flatten().filter(|second| period.contains(second)) {
+        if outcome.replicas[second] <= outcome.replicas[second - 1] {
+            continue;
+        }
+        let has_fallen_since = |earlier: usize| {
+            outcome.clients[second] < outcome.clients[earlier]
+                && outcome.waiting_percent(earlier..second + 1) == 0.0
+        };
+        let is_falling = has_fallen_since(second - 15) || has_fallen_since(second - MINUTE);
+        assert!(!is_falling, "growth at {second} s in {case:?}");
+    }
+}
+
+#[test]
+fn no_node_is_added_while_demand_falls_and_the_size_stays_capped() {
+    for_each_seed(|mut load| {
+        load.mixed_events(6 * HOUR);
+        let (case, outcome) = (&load.case, load.case.run());
+        assert_no_growth_while_falling(case, &outcome, &outcome.all());
+
+        let mut peak = case.initial_clients;
+        for (clients, replicas) in outcome.clients.iter().zip(&outcome.replicas) {
+            peak = peak.max(*clients);
+            assert!(*replicas <= peak.div_ceil(case.capacity) * 3 / 2 + 2, "{replicas} nodes in {case:?}");
+        }
+    });
+}
+
+#[test]
+fn no_node_is_added_once_a_jump_in_demand_is_met() {
+    for_each_seed(|mut load| {
+        // Noise would justify headroom at the new level.
+        load.noise = 0.0;
+        load.mixed_events(2 * HOUR);
+        let peak = load.case.stages.iter().map(|(_, clients)| *clients).max().unwrap();
+        let jump = load.now()..load.now() + load.rng.random_range(1..=5);
+        let level = peak * load.rng.random_range(150..250) / 100;
+        load.ramp(jump.len(), level);
+        load.rest(2 * HOUR);
+        let (case, outcome) = (&load.case, load.case.run());
+
+        let met = (jump.end..load.now()).find(|second| outcome.waiting[*second] == 0).unwrap();
+        // The room may still add its minimum headroom and the margins for random fluctuation.
+        let allowed = outcome.replicas[met - 1].max((level * 110 / 100).div_ceil(case.capacity));
+        let sizes = outcome.sizes(met - 1..load.now());
+        assert!(sizes.iter().all(|size| *size <= allowed), "{sizes:?} from {met} s in {case:?}");
+    });
+}
+
+#[test]
+fn a_load_that_becomes_constant_is_scaled_at_most_twice_a_day_after_a_day() {
+    for_each_seed(|mut load| {
+        load.mixed_events(3 * HOUR);
+        // The headroom for bursts is released 23 hours after the last one.
+        let settled = load.now() + DAY;
+        load.rest(2 * DAY);
+        let sizes = load.case.run().sizes(settled..load.now());
+        assert!(sizes.len() <= 3, "{sizes:?} in {:?}", load.case);
+    });
+}
+
+#[test]
+fn an_outage_is_treated_the_same_however_many_came_before_it() {
+    for_each_seed(|mut load| {
+        load.mixed_events(HOUR);
+        // Let the room finish reacting to the earlier events.
+        load.rest(HOUR);
+        let mut first = load.clone();
+        load.repeated_outages(30);
+        first.rest(load.now() - first.now());
+        first.rng = load.rng.clone();
+
+        let [after_many, after_none] = [load, first].map(|mut load| {
+            // In a noisy room, only a fall by three quarters is certain to count as an outage.
+            let max_remaining_percent = if load.is_noisy() { 20 } else { 80 };
+            let remaining_percent = load.rng.random_range(0..=max_remaining_percent);
+            let outage = load.outage(remaining_percent);
+            load.rest(5 * MINUTE);
+            let outcome = load.case.run();
+            let sizes = outcome.sizes(outage.start + 30..outage.start + 5 * MINUTE);
+            let waiting = outcome.waiting_percent(outage.start..load.now());
+            // By chance, a few more clients may return than were cut off.
+            let has_kept_size = sizes == [sizes[0]] || sizes == [sizes[0], sizes[0] + 1];
+            assert!(
+                has_kept_size && waiting < load.case.waiting_percent,
+                "{sizes:?}, {waiting}% at {outage:?} in {:?}",
+                load.case
+            );
+            (sizes[0], load.case)
+        });
+        let tolerance = (after_none.0 / 10).max(1);
+        assert!(
+            after_many.0.abs_diff(after_none.0) <= tolerance,
+            "{after_many:?}, but {} nodes",
+            after_none.0
+        );
+    });
+}
+
+#[test]
+fn an_hour_after_a_large_fall_the_room_is_as_small_as_if_the_load_had_always_been_low() {
+    for_each_seed(|mut load| {
+        // Recurring bursts justify headroom. A single steep rise, outages and lost nodes justify none. In a noisy
+        // room, a steep rise would not be the first burst, so its load rises slowly.
+        let (high, low) = (load.rng.random_range(20_000..40_000), load.rng.random_range(2_000..10_000));
+        let rise = [1, 5 * MINUTE, 30 * MINUTE, 2 * HOUR][load.rng.random_range(0..4)];
+        let rise = if load.is_noisy() { 2 * HOUR } else { rise };
+        let fall = [1, MINUTE, 8 * MINUTE, HOUR][load.rng.random_range(0..4)];
+        // Noise is a series of bursts. They justify headroom for the largest of them, on top of the highest load.
+        let largest_burst = (1.0 + load.noise) / (1.0 - load.noise);
+        let burst_capacity = f64::from(low) * (1.0 + load.noise) * largest_burst;
+        let burst_nodes = load.is_noisy().then(|| (burst_capacity as u32).div_ceil(load.case.capacity));
+        let mut always_low = load.clone();
+        always_low.case =
+            Case { initial_clients: low, stages: vec![(30 * MINUTE, low)], ..load.case.clone() };
+
+        let [fallen, always_low] = [(load, high), (always_low, low)].map(|(mut load, level)| {
+            load.ramp(rise, level);
+            load.fluctuate(2 * HOUR);
+            load.repeated_outages(3);
+            load.case.faults.push((load.now(), Fault::KillNodes(1)));
+            load.fluctuate(HOUR);
+            load.ramp(fall, low);
+            let end = load.now() + HOUR;
+            load.fluctuate(HOUR + 10 * MINUTE);
+            (load.case.run().replicas[end], load.case)
+        });
+        let tolerance = (always_low.0 / 10).max(1);
+        // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room.
+        let is_justified = burst_nodes.is_some_and(|nodes| fallen.0 <= nodes);
+        assert!(
+            fallen.0.abs_diff(always_low.0) <= tolerance || is_justified,
+            "{fallen:?}, but {} nodes",
+            always_low.0
+        );
+    });
+}
+
+#[test]
+fn a_rush_within_five_minutes_of_its_usual_time_is_served_on_time() {
+    for_each_seed(|mut load| {
+        let rush = load.daily_rushes();
+        let (case, outcome) = (&load.case, load.case.run());
+        let waiting = outcome.waiting_percent(rush.clone());
+        assert!(waiting < 0.1, "{waiting}% at {rush:?} in {case:?}");
+        // Nothing is seasonal before the third day.
+        assert_no_growth_while_falling(case, &outcome, &(0..48 * HOUR));
+    });
+}

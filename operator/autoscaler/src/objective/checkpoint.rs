@@ -1,7 +1,7 @@
 //! The part of the autoscaler's state that takes days to learn, and the rule for when to store it.
 //!
-//! The short-term forecast is not stored. It describes only the last few hours, so a stored copy would be
-//! outdated at most restarts.
+//! The short-term forecast and its errors are not stored. They change with every step, so storing them would cause
+//! writes in a room at rest.
 
 use std::{collections::BTreeMap, time::Duration};
 

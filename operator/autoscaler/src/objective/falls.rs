@@ -12,6 +12,9 @@ use crate::{Observation, Policy, window::SlidingMax};
 const DETECTION_PERIOD: Duration = Duration::from_secs(60);
 /// A fall by this fraction of the load is sudden, however much the room's load fluctuates.
 const OUTAGE_FRACTION: f64 = 0.75;
+/// Time after which repeated falls stop retaining the nodes for a load that has not returned. It is added to the
+/// stabilization window.
+const MAX_STABILIZATION_EXTENSION: Duration = Duration::from_mins(30);
 
 /// Returns the period over which a fall is measured.
 ///
@@ -34,6 +37,10 @@ pub(super) struct FallDetector {
     /// The maximum of `levels_before_falls`, or 0 if no sudden fall is recent.
     held_level: f64,
     stabilizing_until: Duration,
+    /// Highest held level since the room was last free to scale down.
+    stabilized_level: f64,
+    /// Time until which further falls retain the nodes for `stabilized_level`.
+    stabilized_level_expires_at: Duration,
 }
 
 impl FallDetector {
@@ -66,7 +73,7 @@ impl FallDetector {
             (previous_fall + fluctuation.significant_change(recent_peak)).min(OUTAGE_FRACTION * recent_peak);
         let has_fallen = level_before - connected > threshold;
         if has_fallen {
-            self.start_stabilization(policy, now);
+            self.record_fall(level_before, policy, now);
         }
         // `has_fallen` stays true for `period` after a fall. Subtract `period`, so that the level is held for
         // `scale_down_window` in total.
@@ -78,18 +85,37 @@ impl FallDetector {
         connected.max(self.held_level)
     }
 
+    /// Starts or extends the stabilization window for a fall from `level`.
+    ///
+    /// A load that dips every few minutes extends the window forever. The window therefore ends once the load has
+    /// stayed below its former level for a long time. The clients of the latest falls still count as demand.
+    fn record_fall(&mut self, level: f64, policy: &Policy, now: Duration) {
+        let is_first_fall = now >= self.stabilizing_until;
+        if is_first_fall {
+            self.stabilized_level = 0.0;
+        }
+        if self.stabilized_level - level < fluctuation::min_significant_change(self.stabilized_level).max(1.0)
+        {
+            self.stabilized_level = self.stabilized_level.max(level);
+            self.stabilized_level_expires_at = now + policy.scale_down_window + MAX_STABILIZATION_EXTENSION;
+        }
+        self.stabilizing_until = now + policy.scale_down_window;
+    }
+
     /// Returns whether the latest connection count is the highest of the detection period. Clients that return
-    /// after a sudden fall are no rise.
+    /// after a sudden fall do not count as a rise.
     pub(super) fn is_rising(&self) -> bool {
         self.is_rising
     }
 
+    /// Keeps the room's nodes for the stabilization window, as after a sudden fall.
     pub(super) fn start_stabilization(&mut self, policy: &Policy, now: Duration) {
-        self.stabilizing_until = now + policy.scale_down_window;
+        self.stabilized_level = 0.0;
+        self.record_fall(0.0, policy, now);
     }
 
     /// Returns whether the room must keep its nodes because of a recent sudden fall.
     pub(super) fn is_stabilizing(&self, now: Duration) -> bool {
-        now < self.stabilizing_until
+        now < self.stabilizing_until.min(self.stabilized_level_expires_at)
     }
 }

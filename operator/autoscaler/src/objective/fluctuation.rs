@@ -7,8 +7,7 @@ use std::{collections::VecDeque, time::Duration};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of samples over which the medians are taken. A median follows a lasting change after half as many.
 const WINDOW_SAMPLES: usize = 60;
-/// A change counts as noise only as far as it differs from the change this many samples earlier. A steady rise or
-/// decline is therefore not noise.
+/// Lag of the change that is subtracted from each change, so that a steady rise or decline is not noise.
 const TREND_LAG_SAMPLES: usize = 5;
 /// Minimum size of a significant change, as a fraction of the load.
 const MIN_CHANGE_FRACTION: f64 = 0.05;
@@ -17,7 +16,7 @@ const MIN_CHANGE_SIGMAS: f64 = 4.0;
 /// Minimum size of a significant change, as a multiple of the measured noise.
 const MIN_CHANGE_NOISE_MULTIPLE: f64 = 14.0;
 
-/// All lists of samples have the latest sample first.
+/// Rolling medians of the load and of its noise. Samples are stored latest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fluctuation {
     loads: VecDeque<f64>,
@@ -52,7 +51,10 @@ impl Fluctuation {
         // Missing samples count as zero: a room is assumed to be calm until it has proven to be noisy.
         self.changes.resize(TREND_LAG_SAMPLES + 1, 0.0);
         let without_trend = change.abs().min((change - self.changes[TREND_LAG_SAMPLES]).abs());
-        self.noise_samples.push_front(without_trend / from.max(to).max(1.0));
+        let load = from.max(to).max(1.0);
+        // Random arrivals are a large fraction of a small load. They must not hide an outage once the load has grown.
+        let may_be_random = without_trend <= load.sqrt();
+        self.noise_samples.push_front(if may_be_random { 0.0 } else { without_trend / load });
         self.noise_samples.resize(WINDOW_SAMPLES, 0.0);
         self.noise = median(&self.noise_samples);
     }

@@ -1,12 +1,12 @@
 //! Forecasts the change in demand over the time that new nodes need to start, and learns from its errors how much
 //! headroom the forecast needs.
 //!
-//! The forecast adds two kinds of rise to the demand:
+//! The forecast adds two components to the demand:
 //!
 //! - Trend: a rising load keeps its pace.
 //! - Mean reversion: a load that is below its typical value returns to that value.
 //!
-//! Each rise has a weight, which is learned from how much of such rises came true in this room. A fall is never
+//! Each component has a weight, which is learned from the ratio of the actual to the predicted rises. A fall is never
 //! forecast, because nodes can be removed at once when it happens.
 
 use std::{collections::VecDeque, time::Duration};
@@ -19,9 +19,9 @@ use super::{
 /// Largest rise within one step that may be random, as a multiple of the mean difference between consecutive rises.
 /// This is 3.4 standard deviations of a random rise.
 const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.0;
-/// A kind of rise gets the full weight if at least this share of it came true. The share is below 1 because a
+/// A component gets the full weight if the actual rises were at least this fraction of its predictions. A
 /// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.
-const FULL_WEIGHT_SHARE: f64 = 0.5;
+const FULL_WEIGHT_RATIO: f64 = 0.5;
 
 /// While the load rises, the room has free capacity for the rise of this period. Otherwise, only the newest node has
 /// free connection slots, and in a large room each new client needs many attempts to reach that node.
@@ -31,7 +31,7 @@ const SPARE_CAPACITY_PERIOD: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Prediction {
     /// Expected rise of the demand over the forecast horizon.
-    pub(super) change: f64,
+    pub(super) rise: f64,
     /// Capacity that the objective requires in addition to the expected demand.
     pub(super) headroom: f64,
     /// Free capacity that the trend needs. See [`SPARE_CAPACITY_PERIOD`].
@@ -43,6 +43,8 @@ pub(super) struct Prediction {
 pub(super) struct Conditions {
     pub(super) horizon: Duration,
     pub(super) typical_load: f64,
+    /// Whether the demand may be held at its value from before a sudden fall.
+    pub(super) may_be_held: bool,
     /// Demand that the seasonal model expects within the horizon.
     pub(super) seasonal_forecast: f64,
     /// Fraction of their time that clients may wait.
@@ -57,11 +59,11 @@ pub(super) struct Forecaster {
     observed_steps: usize,
     /// Mean difference between the rises of consecutive steps, divided by the square root of the demand. It is larger
     /// if sessions are short.
-    jitter: Ratio,
-    /// Share of the rises by the trend that came true.
-    trend_share: Ratio,
-    /// Share of the rises by mean reversion that came true.
-    reversion_share: Ratio,
+    step_noise: Ratio,
+    /// Ratio of the actual changes to the rises that the trend predicted.
+    trend_accuracy: Ratio,
+    /// Ratio of the actual changes to the rises that mean reversion predicted.
+    reversion_accuracy: Ratio,
     errors: ErrorDistribution,
 }
 
@@ -90,40 +92,44 @@ impl Forecaster {
     }
 
     fn record_step(&mut self, demand: f64, conditions: Conditions, now: Duration) {
-        let Conditions { horizon, typical_load, seasonal_forecast, allowed_waiting } = conditions;
+        let Conditions { horizon, typical_load, may_be_held, seasonal_forecast, allowed_waiting } =
+            conditions;
         let horizon_steps = horizon.div_duration_f64(STEP).round() as usize;
         if let Some(&earlier) = self.history.get(horizon_steps - 1) {
             self.learn(&earlier, demand, horizon, now);
         }
-        let trend = self.extrapolate_rise(demand, horizon_steps);
+        let trend = self.extrapolate_rise(demand, may_be_held, horizon_steps);
         let reversion = (typical_load - demand).max(0.0);
-        let weighted_trend = weight(self.trend_share) * trend;
-        let change = weighted_trend + weight(self.reversion_share) * reversion;
+        let weighted_trend = weight(self.trend_accuracy) * trend;
+        let rise = weighted_trend + weight(self.reversion_accuracy) * reversion;
         // If the load reverts to its typical value, its headroom neither vanishes in a dip nor multiplies in a burst.
-        let level = (demand + weight(self.reversion_share) * (typical_load - demand)).max(1.0);
-        let headroom = level * self.errors.relative_headroom(allowed_waiting);
+        let level = (demand + weight(self.reversion_accuracy) * (typical_load - demand)).max(1.0);
+        let headroom = self.errors.headroom(level, allowed_waiting);
         let spare_for_trend = weighted_trend * SPARE_CAPACITY_PERIOD.div_duration_f64(horizon);
-        let prediction = Prediction { change, headroom, spare_for_trend };
+        let prediction = Prediction { rise, headroom, spare_for_trend };
         self.history.push_front(TimeStep { demand, trend, reversion, prediction, seasonal_forecast, level });
         self.history.truncate(horizon_steps);
     }
 
     /// Returns how much the demand rises within the horizon if it keeps its current pace.
     ///
-    /// The pace is the smaller rise of the last two steps, so a jump that is already over is not extrapolated.
+    /// The pace is the smaller rise of the last two steps, so a jump within one step is not extrapolated.
     /// Extrapolation also multiplies random arrivals. A pace that could be random therefore counts only as far as the
     /// rise over the last horizon confirms it.
-    fn extrapolate_rise(&mut self, demand: f64, horizon_steps: usize) -> f64 {
+    fn extrapolate_rise(&mut self, demand: f64, may_be_held: bool, horizon_steps: usize) -> f64 {
         // Interpolated steps always rise smoothly, so they do not show whether the demand is still rising.
         let rise = |steps: usize| {
-            let earlier = self.history.iter().take(steps.min(self.observed_steps)).next_back();
+            let earlier = self.history.iter().take(steps.min(self.observed_steps - 1)).next_back();
             earlier.map_or(0.0, |earlier| demand - earlier.demand)
         };
         let (latest, previous) = (rise(1), rise(2) - rise(1));
         let (pace, confirmed) = (latest.min(previous), rise(horizon_steps));
         let sigma = demand.sqrt();
-        self.jitter.record((latest - previous).abs(), sigma);
-        let may_be_random = pace <= MAX_RANDOM_RISE_MULTIPLE * self.jitter.value() * sigma;
+        // A held or interpolated demand does not fluctuate, and would make the load look calmer than it is.
+        if !may_be_held && self.observed_steps > 2 {
+            self.step_noise.record((latest - previous).abs(), sigma);
+        }
+        let may_be_random = pace <= MAX_RANDOM_RISE_MULTIPLE * self.step_noise.value() * sigma;
         let extrapolated = pace * horizon_steps as f64;
         let trend = if may_be_random { extrapolated.min(confirmed) } else { extrapolated };
         trend.max(0.0)
@@ -133,15 +139,15 @@ impl Forecaster {
     /// weights and the distribution of the errors.
     fn learn(&mut self, earlier: &TimeStep, demand: f64, horizon: Duration, now: Duration) {
         let actual_change = demand - earlier.demand;
-        self.trend_share.record(actual_change, earlier.trend);
-        self.reversion_share.record(actual_change, earlier.reversion);
+        self.trend_accuracy.record(actual_change, earlier.trend);
+        self.reversion_accuracy.record(actual_change, earlier.reversion);
 
         // A rise that the seasonal model predicted is not an error, because the room had capacity for it.
-        let expected = (earlier.demand + earlier.prediction.change).max(earlier.seasonal_forecast);
+        let expected = (earlier.demand + earlier.prediction.rise).max(earlier.seasonal_forecast);
         let shortfall = (demand - expected).max(0.0);
         let is_observed = self.observed_steps > self.history.len();
-        let is_calm = is_observed && actual_change <= 0.0;
-        let outcome = ForecastOutcome { demand, shortfall, level: earlier.level, is_calm };
+        let is_flat_or_falling = is_observed && actual_change <= 0.0;
+        let outcome = ForecastOutcome { demand, shortfall, level: earlier.level, is_flat_or_falling };
         self.errors.record(outcome, horizon, now);
     }
 
@@ -161,9 +167,9 @@ impl Forecaster {
     }
 }
 
-/// Returns the weight of a kind of rise in the forecast, from 0 to 1.
-fn weight(share_that_came_true: Ratio) -> f64 {
-    (share_that_came_true.value() / FULL_WEIGHT_SHARE).clamp(0.0, 1.0)
+/// Returns the weight of a forecast component, from 0 to 1.
+fn weight(accuracy: Ratio) -> f64 {
+    (accuracy.value() / FULL_WEIGHT_RATIO).clamp(0.0, 1.0)
 }
 
 /// A ratio of two sums, with exponential forgetting.

@@ -17,8 +17,8 @@ const PLANNED_BUDGET_FRACTION: f64 = 0.6;
 /// Maximum headroom, as a multiple of the level of the load. No headroom covers every burst, so this bounds what
 /// bursts cost.
 const MAX_RELATIVE_HEADROOM: f64 = 1.25;
-/// An error counts for at most this multiple of the largest error of an earlier surge.
-const MAX_PRECEDENT_MULTIPLE: f64 = 2.0;
+/// A shortfall counts for at most this multiple of the largest shortfall of an earlier surge.
+const MAX_EARLIER_SURGE_MULTIPLE: f64 = 2.0;
 /// Shape of the Pareto distribution that is assumed for errors larger than those observed. The largest of `n` errors then
 /// grows like `n^(1 / TAIL_SHAPE)`.
 const TAIL_SHAPE: f64 = 4.0;
@@ -33,7 +33,7 @@ pub(super) struct ForecastOutcome {
     /// assumed to be proportional to it.
     pub(super) level: f64,
     /// Whether the demand did not rise within the horizon. This is false if the demand could not always be observed.
-    pub(super) is_calm: bool,
+    pub(super) is_flat_or_falling: bool,
 }
 
 /// The distribution of the forecast errors, with exponential forgetting. An error is a shortfall divided by its level.
@@ -64,21 +64,20 @@ impl ErrorDistribution {
         self.demand = self.demand * LEARNING_DECAY + outcome.demand;
         self.history_weight = self.history_weight * LEARNING_DECAY + (1.0 - LEARNING_DECAY);
 
-        let error = outcome.shortfall / outcome.level;
-        self.surges.record(error, outcome.is_calm, horizon, now);
-        let error = error.min(self.surges.max_planned_error());
-        let position = error / MAX_RELATIVE_HEADROOM;
+        self.surges.record(&outcome, horizon, now);
+        let shortfall = outcome.shortfall.min(self.surges.max_planned_shortfall());
+        let position = shortfall / outcome.level / MAX_RELATIVE_HEADROOM;
         let bin = &mut self.bins[((position * BIN_COUNT as f64) as usize).min(BIN_COUNT - 1)];
         bin.level += outcome.level;
-        bin.shortfall += error * outcome.level;
+        bin.shortfall += shortfall;
     }
 
-    /// Returns the headroom for an objective, as a multiple of the level of the load. `allowed_waiting` is the
-    /// fraction of their time that clients may wait.
+    /// Returns the headroom for a load of the given `level`, in clients. `allowed_waiting` is the fraction of their time
+    /// that clients may wait.
     ///
-    /// With the headroom `h`, the waiting clients add up to `Σ max(0, shortfall − h · level)`. That sum is the
-    /// maximum of `Σ shortfall − h · Σ level` over the tails of the histogram, so every tail is a lower bound for `h`.
-    pub(super) fn relative_headroom(&self, allowed_waiting: f64) -> f64 {
+    /// With the relative headroom `h`, the waiting clients add up to `Σ max(0, shortfall − h · level)`. That sum is
+    /// the maximum of `Σ shortfall − h · Σ level` over the tails of the histogram, so every tail is a lower bound for `h`.
+    pub(super) fn headroom(&self, level: f64, allowed_waiting: f64) -> f64 {
         let budget = PLANNED_BUDGET_FRACTION * allowed_waiting * self.demand;
         let mut tail = Bin::default();
         let mut headroom = 0.0;
@@ -89,39 +88,42 @@ impl ErrorDistribution {
                 headroom = (tail.shortfall - budget) / tail.level;
             }
         }
-        // A short history lacks the largest errors.
+        // A short history has probably not seen the largest errors, so the headroom is scaled up. See `TAIL_SHAPE`.
         let extrapolation = self.history_weight.max(f64::EPSILON).powf(-TAIL_SHAPE.recip());
-        (extrapolation * headroom).min(self.surges.max_planned_error()).min(MAX_RELATIVE_HEADROOM)
+        let relative_headroom = (extrapolation * headroom).min(MAX_RELATIVE_HEADROOM);
+        (relative_headroom * level).min(self.surges.max_planned_shortfall())
     }
 }
 
-/// Groups consecutive errors into surges, and finds the largest error of the last day's finished surges.
+/// Groups consecutive shortfalls into surges, and finds the largest shortfall of the last day's finished surges.
+///
+/// Shortfalls are compared in clients. Relative to its level, a nearly empty room has large surges all the time.
 #[derive(Clone, Debug, Default)]
 struct Surges {
-    /// Largest error of the current surge.
+    /// Largest shortfall of the current surge.
     peak: f64,
     peak_at: Duration,
     earlier_peaks: SlidingMax<f64>,
-    /// The maximum of `earlier_peaks`.
-    precedent: f64,
+    max_earlier_peak: f64,
 }
 
 impl Surges {
-    /// Records an error. A surge ends with the first calm horizon after its peak, so a long ramp is a single surge.
-    fn record(&mut self, error: f64, is_calm: bool, horizon: Duration, now: Duration) {
-        if error > self.peak {
-            self.peak = error;
+    /// Records an outcome. A surge ends with the first horizon after its peak in which the demand does not rise, so a
+    /// long ramp is a single surge.
+    fn record(&mut self, outcome: &ForecastOutcome, horizon: Duration, now: Duration) {
+        if outcome.shortfall > self.peak {
+            self.peak = outcome.shortfall;
             self.peak_at = now;
-        } else if is_calm && now > self.peak_at + horizon {
-            self.precedent = self.earlier_peaks.push(std::mem::take(&mut self.peak), now, PEAK_WINDOW);
+        } else if outcome.is_flat_or_falling && now > self.peak_at + horizon {
+            self.max_earlier_peak = self.earlier_peaks.push(std::mem::take(&mut self.peak), now, PEAK_WINDOW);
         }
     }
 
-    /// Returns the largest error that the headroom plans for.
+    /// Returns the largest shortfall that the headroom plans for.
     ///
     /// A single surge is no evidence that surges recur, so it hardly adds headroom. The limit also releases the headroom
     /// a day after the last surge, such as when a daily rush has been learned.
-    fn max_planned_error(&self) -> f64 {
-        MAX_PRECEDENT_MULTIPLE * self.precedent
+    fn max_planned_shortfall(&self) -> f64 {
+        MAX_EARLIER_SURGE_MULTIPLE * self.max_earlier_peak
     }
 }

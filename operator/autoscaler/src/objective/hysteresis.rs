@@ -38,7 +38,7 @@ impl Hysteresis {
     }
 
     /// Records the requirement, and returns the capacity that the room must retain because the load may only be
-    /// fluctuating. `headroom` is the headroom for the forecast errors, which is near zero for a smooth load.
+    /// fluctuating. `headroom` limits what is retained of a recent requirement. It is near zero for a smooth decline.
     pub(super) fn retained_capacity(
         &mut self,
         requirement: &Requirement,
@@ -48,14 +48,14 @@ impl Hysteresis {
         let capacity = requirement.capacity();
         // A node that is requested again serves no clients for a whole start time.
         let retention = requirement.forecast.horizon;
-        let for_noise = self.recent_capacities.push(capacity, now, retention).min(capacity + headroom);
+        let recent_capacity = self.recent_capacities.push(capacity, now, retention).min(capacity + headroom);
 
         let (demand, sigma) = (requirement.forecast.demand, sigma(requirement));
         let below_peak = self.demand_since_scale_up.push(demand, now, PEAK_WINDOW) - demand;
         if below_peak > DEADBAND_SIGMAS * sigma {
-            return for_noise;
+            return recent_capacity;
         }
         // Within the deadband, retain enough for a return to the peak, with twice the margin of a scale-up.
-        for_noise.max(capacity + below_peak + 2.0 * sigma)
+        recent_capacity.max(capacity + below_peak + 2.0 * sigma)
     }
 }

@@ -52,7 +52,7 @@ const STEP: Duration = Duration::from_secs(5);
 /// Minimum headroom, as a fraction of the demand. With less headroom, new clients need several attempts to
 /// reach a node with a free connection slot.
 const MIN_HEADROOM_FRACTION: f64 = 0.03;
-/// Maximum result of extrapolating a rise, as a multiple of the demand. A jump is over within seconds, so its pace says
+/// Maximum short-term forecast, as a multiple of the demand. A jump is over within seconds, so its pace says
 /// little about the whole horizon.
 const MAX_EXTRAPOLATED_MULTIPLE: f64 = 2.5;
 /// Forgetting factor per step of the forecast's weights and errors. Its time constant is two days.
@@ -97,6 +97,10 @@ pub(crate) struct ObjectiveScaler {
     recent_targets: SlidingMax<u32>,
     checkpoint_tracker: CheckpointTracker,
     last_observed: Option<Duration>,
+    /// End of the stabilization window after the start of the observations.
+    starting_until: Duration,
+    /// Whether the room was less than half full in that window, and has not been full since.
+    may_have_started_in_outage: bool,
 }
 
 impl ObjectiveScaler {
@@ -111,6 +115,7 @@ impl ObjectiveScaler {
             self.start_observing(policy, now);
         }
         let is_full = is_full(observation, policy);
+        self.may_have_started_in_outage &= !is_full;
         self.observe(policy, objective, observation, is_full, now);
         let requirement = self.requirement(is_full, now);
 
@@ -137,6 +142,7 @@ impl ObjectiveScaler {
     /// The load may have fallen suddenly in the meantime, so the room keeps its nodes as it does after a fall.
     fn start_observing(&mut self, policy: &Policy, now: Duration) {
         self.falls.start_stabilization(policy, now);
+        self.starting_until = now + policy.scale_down_window;
         self.demand = DemandEstimator::default();
         self.forecaster.clear_history();
         self.seasonal.clear_current_slot();
@@ -165,6 +171,17 @@ impl ObjectiveScaler {
         let steps = self.demand.observe(clients, observation, is_full, &self.fluctuation, now);
         let Some(&demand) = steps.last() else { return };
         let horizon = self.horizon();
+        let clients_per_node = self.node_capacity.clients(policy.max_connections);
+
+        // If the autoscaler started during an outage, the returning clients are neither a surge nor a rush.
+        let load_nodes = observation.replicas.saturating_sub(objective.node_failures);
+        let is_half_empty = demand < f64::from(load_nodes) * clients_per_node / 2.0;
+        self.may_have_started_in_outage =
+            now < self.starting_until && (self.may_have_started_in_outage || is_half_empty);
+        if self.may_have_started_in_outage {
+            self.forecaster.clear_history();
+            self.seasonal.clear_current_slot();
+        }
 
         let rise_within_horizon = demand - self.forecaster.earlier_demand().unwrap_or(demand);
         self.seasonal.observe(demand, rise_within_horizon, &self.fluctuation, now);
@@ -172,6 +189,7 @@ impl ObjectiveScaler {
         let conditions = Conditions {
             horizon,
             typical_load: self.fluctuation.typical_load(),
+            may_be_held: self.falls.is_stabilizing(now),
             seasonal_forecast: self.seasonal_forecast,
             allowed_waiting: objective.waiting_percent / 100.0,
         };
@@ -185,20 +203,18 @@ impl ObjectiveScaler {
     /// serves a new peak.
     fn headroom(&self, peak_demand: f64) -> f64 {
         let demand = self.demand.estimate();
-        let normal_fluctuation =
-            self.fluctuation.significant_change(self.fluctuation.typical_load().min(demand));
-        let up_to_peak = (peak_demand - demand).max(normal_fluctuation);
+        let max_headroom = (peak_demand - demand).max(self.fluctuation.significant_change(demand));
         let prediction = self.forecaster.prediction();
-        prediction.headroom.min(up_to_peak).max(prediction.spare_for_trend)
+        prediction.headroom.min(max_headroom).max(prediction.spare_for_trend)
     }
 
     fn requirement(&mut self, is_full: bool, now: Duration) -> Requirement {
         let (demand, horizon) = (self.demand.estimate(), self.horizon());
         let peak_demand = self.peak_demand.push(demand, now, PEAK_WINDOW);
-        let change = self.forecaster.prediction().change;
+        let rise = self.forecaster.prediction().rise;
 
         let max_expected = MAX_EXTRAPOLATED_MULTIPLE * demand;
-        let mut expected = (demand + change).min(max_expected);
+        let mut expected = (demand + rise).min(max_expected);
         let demand_capacity = demand * (1.0 + MIN_HEADROOM_FRACTION);
         let mut capacity = (expected + self.headroom(peak_demand)).max(demand_capacity);
         let seasonal_capacity = self.seasonal_forecast * (1.0 + MIN_HEADROOM_FRACTION);
@@ -230,8 +246,9 @@ impl ObjectiveScaler {
         let retained =
             self.hysteresis.retained_capacity(requirement, self.headroom(requirement.peak_demand), now);
         // The short-term forecast and its headroom must not add nodes while the load falls.
-        let is_under_pressure = self.falls.is_rising() || requirement.is_full;
-        let needed = if is_under_pressure { requirement.capacity() } else { requirement.min_capacity };
+        let may_scale_up_for_forecast = self.falls.is_rising() || requirement.is_full;
+        let needed =
+            if may_scale_up_for_forecast { requirement.capacity() } else { requirement.min_capacity };
         if sizing.replicas(needed) > replicas {
             self.hysteresis.record_scale_up();
             return target;

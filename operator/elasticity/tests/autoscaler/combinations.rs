@@ -104,7 +104,7 @@ fn a_load_that_becomes_constant_is_scaled_at_most_twice_a_day_after_a_day() {
 fn an_outage_is_treated_the_same_however_many_came_before_it() {
     for_each_seed(|mut load| {
         load.mixed_events(HOUR);
-        // Let the room finish reacting to the earlier events.
+        // Let the room finish reacting to the earlier events, and forget their noise.
         load.rest(HOUR);
         let mut first = load.clone();
         load.repeated_outages(30);
@@ -112,9 +112,7 @@ fn an_outage_is_treated_the_same_however_many_came_before_it() {
         first.rng = load.rng.clone();
 
         let [after_many, after_none] = [load, first].map(|mut load| {
-            // In a noisy room, only a fall by three quarters is certain to count as an outage.
-            let max_remaining_percent = if load.is_noisy() { 20 } else { 80 };
-            let remaining_percent = load.rng.random_range(0..=max_remaining_percent);
+            let remaining_percent = load.rng.random_range(0..=80);
             let outage = load.outage(remaining_percent);
             load.rest(5 * MINUTE);
             let outcome = load.case.run();
@@ -184,7 +182,7 @@ fn a_rush_within_five_minutes_of_its_usual_time_is_served_on_time() {
         let (case, outcome) = (&load.case, load.case.run());
         let waiting = outcome.waiting_percent(rush.clone());
         assert!(waiting < 0.1, "{waiting}% at {rush:?} in {case:?}");
-        // Nothing is seasonal before the third day.
+        // Before the third day, no rush is expected that could justify growth during a fall.
         assert_no_growth_while_falling(case, &outcome, &(0..48 * HOUR));
     });
 }

@@ -1,4 +1,4 @@
-//! Single loads that show the properties of `combinations.rs` with exact node counts.
+//! Single loads with known right results.
 
 use crate::run::{Case, DAY, HOUR, MINUTE};
 
@@ -54,6 +54,7 @@ fn an_empty_room_stops_growing_once_it_serves_a_crowd() {
 fn a_small_jump_does_not_bring_back_the_nodes_of_the_days_peak() {
     let stages = [(HOUR, 50_000), (HOUR, 5_000), (2 * HOUR, 5_000), (1, 7_000), (HOUR, 7_000)];
     let sizes = exact_load(5 * MINUTE, 30_000, &stages).run().sizes(4 * HOUR..5 * HOUR);
+    // A full room expects up to 2.5 times its demand, which needs 18 nodes. The peak needed 52.
     assert!(sizes.iter().all(|size| *size <= 18), "{sizes:?}");
 }
 
@@ -83,4 +84,36 @@ fn new_clients_of_a_large_room_find_a_free_node_while_the_load_rises() {
     let outcome = Case { start_seconds: 15, ..Case::new(1, 30_000, &swing.repeat(12)) }.run();
     let waiting = outcome.waiting_percent(HOUR..5 * HOUR);
     assert!(waiting < 0.05, "{waiting}%");
+}
+
+#[test]
+fn a_load_that_dips_every_two_minutes_does_not_retain_the_nodes_of_an_earlier_crowd() {
+    let mut stages = vec![(HOUR, 40_000)];
+    stages.extend([(5, 5_000), (55, 5_000), (5, 4_000), (55, 4_000)].repeat(60));
+    let outcome = exact_load(90, 40_000, &stages).run();
+    assert_eq!(outcome.sizes(HOUR..HOUR + 30 * MINUTE), [42]);
+    assert_eq!(outcome.sizes(2 * HOUR..3 * HOUR), [6]);
+}
+
+#[test]
+fn a_nearly_empty_night_does_not_make_a_single_burst_add_headroom() {
+    let mut stages = [(10 * MINUTE, 0), (1, 3), (10 * MINUTE, 3), (1, 0)].repeat(9);
+    stages.extend([
+        (2 * HOUR, 5_000),
+        (2 * HOUR, 5_000),
+        (30, 15_000),
+        (10 * MINUTE, 15_000),
+        (MINUTE, 5_000),
+    ]);
+    stages.push((3 * HOUR, 5_000));
+    assert_eq!(exact_load(90, 0, &stages).run().sizes(9 * HOUR..10 * HOUR), [6]);
+}
+
+#[test]
+fn the_random_arrivals_of_a_quiet_night_do_not_hide_an_outage_in_the_morning() {
+    let stages = [(3 * HOUR, 100), (5 * MINUTE, 20_000), (10 * MINUTE, 20_000), (10, 18_000), (HOUR, 18_000)];
+    let outage = 3 * HOUR + 15 * MINUTE + 10;
+    let case = Case { session_seconds: Some(5 * MINUTE), ..Case::new(0, 100, &stages) };
+    let sizes = case.run().sizes(outage..outage + 5 * MINUTE);
+    assert!(sizes.is_sorted(), "{sizes:?}");
 }

@@ -190,13 +190,16 @@ fn a_restart_or_a_rollout_hardly_changes_the_size_at_constant_load() {
 
 #[test]
 fn a_restart_during_an_outage_does_not_change_the_size() {
-    let stages = [(HOUR, 20_000), (10, 0), (4 * MINUTE, 0), (30, 20_000), (HOUR, 20_000)];
-    let case =
-        Case { faults: vec![(HOUR + MINUTE, Fault::RestartOperator)], ..Case::new(1, 20_000, &stages) };
-    let outcome = case.run();
-    let sizes = outcome.sizes(HOUR..2 * HOUR);
-    assert!(sizes.iter().all(|size| (sizes[0]..=sizes[0] + 1).contains(size)), "{sizes:?}");
-    assert_eq!(outcome.waiting_percent(HOUR..2 * HOUR), 0.0);
+    for recovery in [30, 3 * MINUTE] {
+        let stages =
+            [(HOUR, 20_000), (10, 0), (5 * MINUTE - recovery, 0), (recovery, 20_000), (HOUR, 20_000)];
+        let case =
+            Case { faults: vec![(HOUR + MINUTE, Fault::RestartOperator)], ..Case::new(1, 20_000, &stages) };
+        let outcome = case.run();
+        let sizes = outcome.sizes(HOUR..2 * HOUR);
+        assert!(sizes.iter().all(|size| (sizes[0]..=sizes[0] + 1).contains(size)), "{sizes:?}");
+        assert_eq!(outcome.waiting_percent(HOUR..2 * HOUR), 0.0);
+    }
 }
 
 #[test]

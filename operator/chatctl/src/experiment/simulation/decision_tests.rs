@@ -70,7 +70,9 @@ fn every_kind_of_arm_records_each_change_with_its_reason() {
 
 #[test]
 fn decisions_of_an_objective_include_the_forecast() {
-    let decisions = decisions("room: {autoscaling: {maxReplicas: 9, objective: {waitingPercent: 0.1}}}", &[]);
+    let arm =
+        "room: {node: {maxConnections: 50}, autoscaling: {maxReplicas: 9, objective: {waitingPercent: 0.1}}}";
+    let decisions = decisions(arm, &[]);
     assert!(
         !decisions.is_empty() && decisions.iter().all(|decision| decision.forecast.is_some()),
         "{decisions:?}"
@@ -155,7 +157,8 @@ fn a_restarted_autoscaler_remembers_the_daily_rush() {
     let night = "{duration: 21h, target: 200}";
     let load = format!("{{start: 200, stages: [{day}, {night}, {day}, {night}, {day}]}}");
     let arm = "room: {autoscaling: {maxReplicas: 20, objective: {waitingPercent: 0.1}}}";
-    let recording = recording(&load, arm, &["faults: [{at: 47h, restartOperator: true}]"]);
+    let recording =
+        recording(&load, arm, &["nodeStart: {median: 90s}", "faults: [{at: 47h, restartOperator: true}]"]);
     let expected = recording.decisions.iter().find(|decision| decision.reason.contains("as on earlier days"));
     assert!(
         expected.is_some_and(|decision| decision.seconds < 49.0 * 3_600.0 && decision.to > 8),

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use super::{PEAK_WINDOW, sizing::Requirement};
-use crate::window::SlidingMax;
+use super::{PEAK_WINDOW, fluctuation, sizing::Requirement};
+use crate::{Forecast, window::SlidingMax};
 
 /// How far the demand must fall below its peak before it counts as declining, in σ.
 ///
@@ -33,8 +33,15 @@ pub(super) struct Hysteresis {
 }
 
 impl Hysteresis {
-    pub(super) fn record_scale_up(&mut self) {
+    /// Moves the deadband to the current demand.
+    ///
+    /// A forecast rise that random arrivals could explain counts as demand. Otherwise, the room would undo the scale-up
+    /// as soon as that forecast has passed.
+    pub(super) fn record_scale_up(&mut self, requirement: &Requirement, now: Duration) {
+        let Forecast { demand, expected, .. } = requirement.forecast;
+        let peak = expected.min(demand + fluctuation::max_random_change(demand));
         self.demand_since_scale_up = SlidingMax::default();
+        self.demand_since_scale_up.push(peak, now, PEAK_WINDOW);
     }
 
     /// Records the requirement, and returns the capacity that the room must retain because the load may only be

@@ -250,7 +250,7 @@ impl ObjectiveScaler {
         let needed =
             if may_scale_up_for_forecast { requirement.capacity() } else { requirement.min_capacity };
         if sizing.replicas(needed) > replicas {
-            self.hysteresis.record_scale_up();
+            self.hysteresis.record_scale_up(requirement, now);
             return target;
         }
         let may_scale_down = observation.is_healthy_and_fully_reported()

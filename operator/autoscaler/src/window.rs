@@ -62,4 +62,9 @@ impl<T: Copy + PartialOrd> SlidingMax<T> {
         self.0.push_back((now, value));
         self.0[0].1
     }
+
+    /// Returns the result of the latest [`Self::push`], or `None` before the first value.
+    pub(crate) fn max(&self) -> Option<T> {
+        self.0.front().map(|(_, value)| *value)
+    }
 }

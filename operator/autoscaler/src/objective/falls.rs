@@ -12,8 +12,7 @@ use crate::{Observation, Policy, window::SlidingMax};
 const DETECTION_PERIOD: Duration = Duration::from_secs(60);
 /// A fall by this fraction of the load is sudden, however much the room's load fluctuates.
 const OUTAGE_FRACTION: f64 = 0.75;
-/// Time after which repeated falls stop retaining the nodes for a load that has not returned. It is added to the
-/// stabilization window.
+/// Maximum time by which repeated falls extend the stabilization window while the load stays below its former level.
 const MAX_STABILIZATION_EXTENSION: Duration = Duration::from_mins(30);
 
 /// Returns the period over which a fall is measured.
@@ -27,8 +26,6 @@ pub(super) fn detection_period(policy: &Policy) -> Duration {
 pub(super) struct FallDetector {
     /// Connection counts of the last detection period.
     recent_connections: SlidingMax<f64>,
-    /// The maximum of `recent_connections`.
-    recent_peak: f64,
     is_rising: bool,
     /// Connection counts of the last two detection periods.
     earlier_connections: SlidingMax<f64>,
@@ -57,9 +54,9 @@ impl FallDetector {
         let period = detection_period(policy);
         // A few more clients may return than were cut off.
         let recovered_level = self.held_level + fluctuation::max_random_change(self.held_level);
-        self.is_rising = connected > self.recent_peak.max(recovered_level);
+        let previous_peak = self.recent_connections.max().unwrap_or_default();
+        self.is_rising = connected > previous_peak.max(recovered_level);
         let recent_peak = self.recent_connections.push(connected, now, period);
-        self.recent_peak = recent_peak;
 
         // Keep the level from before a fall until the room is healthy, because clients may be unable to return.
         let level_before = if observation.is_healthy_and_fully_reported() {
@@ -87,7 +84,7 @@ impl FallDetector {
 
     /// Starts or extends the stabilization window for a fall from `level`.
     ///
-    /// A load that dips every few minutes extends the window forever. The window therefore ends once the load has
+    /// A load that dips every few minutes would extend the window forever. The window therefore ends once the load has
     /// stayed below its former level for a long time. The clients of the latest falls still count as demand.
     fn record_fall(&mut self, level: f64, policy: &Policy, now: Duration) {
         let is_first_fall = now >= self.stabilizing_until;

@@ -7,7 +7,8 @@ use std::{collections::VecDeque, time::Duration};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of samples over which the medians are taken. A median follows a lasting change after half as many.
 const WINDOW_SAMPLES: usize = 60;
-/// Lag of the change that is subtracted from each change, so that a steady rise or decline is not noise.
+/// Each change of the load is compared with the change this many samples earlier. Only their difference counts as
+/// noise, so a steady rise or decline does not.
 const TREND_LAG_SAMPLES: usize = 5;
 /// Minimum size of a significant change, as a fraction of the load.
 const MIN_CHANGE_FRACTION: f64 = 0.05;

@@ -16,8 +16,8 @@ use super::{
     headroom::{ErrorDistribution, ForecastOutcome},
 };
 
-/// Largest rise within one step that may be random, as a multiple of the mean difference between consecutive rises.
-/// This is 3.4 standard deviations of a random rise.
+/// Threshold up to which the rise of the demand in one step may be due to random arrivals, as a multiple of
+/// [`Forecaster::step_noise`]. For normally distributed rises, it equals 3.4 standard deviations.
 const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.0;
 /// A component gets the full weight if the actual rises were at least this fraction of its predictions. A
 /// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.
@@ -71,9 +71,9 @@ pub(super) struct Forecaster {
 #[derive(Clone, Copy, Debug)]
 struct TimeStep {
     demand: f64,
-    /// The rise by the trend, before weighting.
+    /// Rise that the trend predicts within the horizon, before its weight is applied.
     trend: f64,
-    /// The rise by mean reversion, before weighting.
+    /// Amount by which the demand is below the typical load. Mean reversion predicts a weighted part of it as a rise.
     reversion: f64,
     prediction: Prediction,
     seasonal_forecast: f64,

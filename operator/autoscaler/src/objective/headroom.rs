@@ -48,7 +48,7 @@ pub(super) struct ErrorDistribution {
     surges: Surges,
 }
 
-/// Sums over the outcomes whose errors are of similar size.
+/// One bin of the error histogram. It holds the total level and the total shortfall of the forecasts in that bin.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bin {
     level: f64,
@@ -75,8 +75,9 @@ impl ErrorDistribution {
     /// Returns the headroom for a load of the given `level`, in clients. `allowed_waiting` is the fraction of their time
     /// that clients may wait.
     ///
-    /// With the relative headroom `h`, the waiting clients add up to `Σ max(0, shortfall − h · level)`. That sum is
-    /// the maximum of `Σ shortfall − h · Σ level` over the tails of the histogram, so every tail is a lower bound for `h`.
+    /// If the headroom had been `h · level`, a forecast would have left `shortfall − h · level` clients waiting, if
+    /// that is positive. The total over all forecasts must stay within the waiting budget. The loop adds the bins from
+    /// the largest error down, and raises `h` whenever their waiting clients exceed the budget.
     pub(super) fn headroom(&self, level: f64, allowed_waiting: f64) -> f64 {
         let budget = PLANNED_BUDGET_FRACTION * allowed_waiting * self.demand;
         let mut tail = Bin::default();
@@ -104,7 +105,6 @@ struct Surges {
     peak: f64,
     peak_at: Duration,
     earlier_peaks: SlidingMax<f64>,
-    max_earlier_peak: f64,
 }
 
 impl Surges {
@@ -115,7 +115,7 @@ impl Surges {
             self.peak = outcome.shortfall;
             self.peak_at = now;
         } else if outcome.is_flat_or_falling && now > self.peak_at + horizon {
-            self.max_earlier_peak = self.earlier_peaks.push(std::mem::take(&mut self.peak), now, PEAK_WINDOW);
+            self.earlier_peaks.push(std::mem::take(&mut self.peak), now, PEAK_WINDOW);
         }
     }
 
@@ -124,6 +124,6 @@ impl Surges {
     /// A single surge is no evidence that surges recur, so it hardly adds headroom. The limit also releases the headroom
     /// a day after the last surge, such as when a daily rush has been learned.
     fn max_planned_shortfall(&self) -> f64 {
-        MAX_EARLIER_SURGE_MULTIPLE * self.max_earlier_peak
+        MAX_EARLIER_SURGE_MULTIPLE * self.earlier_peaks.max().unwrap_or_default()
     }
 }

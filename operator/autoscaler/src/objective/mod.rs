@@ -55,7 +55,8 @@ const MIN_HEADROOM_FRACTION: f64 = 0.03;
 /// Maximum short-term forecast, as a multiple of the demand. A jump is over within seconds, so its pace says
 /// little about the whole horizon.
 const MAX_EXTRAPOLATED_MULTIPLE: f64 = 2.5;
-/// Forgetting factor per step of the forecast's weights and errors. Its time constant is two days.
+/// Factor by which the learned weights and forecast errors are multiplied in every step, so that old samples fade.
+/// The time constant is two days.
 const LEARNING_DECAY: f64 = 1.0 - 1.0 / 34_560.0;
 /// Period over which the peak demand is measured. It is shorter than a day, so that the room has time to
 /// scale down before a peak is 24 hours old.
@@ -199,8 +200,8 @@ impl ObjectiveScaler {
 
     /// Returns the capacity that the room needs in addition to the short-term forecast.
     ///
-    /// The headroom for forecast errors exceeds the day's peak only by the room's normal fluctuation. A room therefore stops growing once it
-    /// serves a new peak.
+    /// The headroom for forecast errors exceeds the day's peak only by the room's normal fluctuation. A room
+    /// therefore stops growing once it serves a new peak.
     fn headroom(&self, peak_demand: f64) -> f64 {
         let demand = self.demand.estimate();
         let max_headroom = (peak_demand - demand).max(self.fluctuation.significant_change(demand));

@@ -3,6 +3,7 @@
 
 use chat_features::FeatureLevel;
 use contract::{
+    backup::History,
     config::{
         ControlListener, FailureDomains, JetStreamLog, LogConfig, NodeConfig, PeerListener, PeerTls, RaftLog,
         SecureTcpListener, SecureWebListener, StoreLog,
@@ -83,7 +84,7 @@ fn configurations() -> Vec<NodeConfig> {
         topic: "Everything".into(),
         operators: vec!["ann".into()],
         operator_rules: vec![rule.clone()],
-        modes: "m".into(),
+        modes: "mu".into(),
         key: Some("sesame".into()),
         flood: Some("5:10".into()),
     }];
@@ -132,8 +133,8 @@ fn configurations() -> Vec<NodeConfig> {
         advertise: "lounge-0.peers:7000".into(),
         peers: vec!["peers:7000".into()],
         domains: FailureDomains { host: "host-0".into(), zone: "zone-0".into() },
-        zones_first: false,
-        removal_delay: None,
+        zones_first: true,
+        removal_delay: Some(Span::from_secs(10)),
     };
     let with = |log: LogConfig| NodeConfig { log, ..full.clone() };
     vec![
@@ -271,7 +272,12 @@ fn archiver_status() -> ArchiverStatus {
         lag_seconds: 1,
         problem: Some("access denied".into()),
         last_gap: Some(ArchiveGap { after: "2026-12-25T03:00:00Z".into(), reason: "fell behind".into() }),
-        competing: Vec::new(),
+        competing: vec![History {
+            name: "restored-20261225T140500Z".into(),
+            backup: "20261226T030000Z-5f3a9c1e-id_1a2b3c4d.tar.gz".into(),
+            until: "2026-12-26T04:00:00Z".into(),
+            changes: Some(2),
+        }],
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs a chat node as a child process on free ports.
 
 use std::{
+    env,
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
     path::Path,
@@ -23,9 +24,10 @@ pub(crate) fn limits_yaml(more: &str) -> String {
     NO_RATE_LIMIT.replace('}', &format!(", {more}}}"))
 }
 
-/// Returns a command that runs the `chat-node` binary under test.
+/// Returns a command that runs the `chat-node` binary under test. The variable `CHAT_NODE` selects another binary,
+/// such as that of a release.
 pub(crate) fn node_command() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_chat-node"))
+    Command::new(env::var_os("CHAT_NODE").unwrap_or_else(|| env!("CARGO_BIN_EXE_chat-node").into()))
 }
 
 pub(crate) fn temp_dir() -> TempDir {

@@ -1,0 +1,30 @@
+//! Environment variables and exit codes of the chat node process.
+
+/// Environment variable that overrides `log.raft.name`.
+pub const NAME_VARIABLE: &str = "CHAT_NODE_NAME";
+/// Environment variable that overrides `log.raft.advertise`.
+pub const ADVERTISE_VARIABLE: &str = "CHAT_NODE_ADVERTISE";
+/// Environment variable that overrides `log.raft.domains.host`.
+pub const HOST_VARIABLE: &str = "CHAT_NODE_HOST";
+/// Environment variable that overrides `log.raft.domains.zone`.
+pub const ZONE_VARIABLE: &str = "CHAT_NODE_ZONE";
+/// Environment variable that overrides `log.raft.zonesFirst`.
+pub const ZONES_FIRST_VARIABLE: &str = "CHAT_NODE_ZONES_FIRST";
+/// Environment variable that overrides `log.raft.removalDelay`.
+pub const REMOVAL_DELAY_VARIABLE: &str = "CHAT_NODE_REMOVAL_DELAY";
+/// Environment variable whose value replaces `0.0.0.0` in the configured listener addresses. Set it to `::`
+/// to listen on all IPv4 and IPv6 addresses.
+///
+/// Older versions ignore the variable, so they can still run with the same configuration file on a kernel
+/// without IPv6.
+pub const ANY_ADDRESS_VARIABLE: &str = "CHAT_ANY_ADDRESS";
+/// Environment variable that enables the [`CRASH_PATH`](super::status::CRASH_PATH) endpoint, which crashes
+/// the node for fault injection.
+///
+/// The name has no `CHAT_` prefix because it is set through a room's `podTemplate`, which rejects variables
+/// with that prefix.
+pub const ALLOW_CRASH_VARIABLE: &str = "EXPERIMENT_MAY_CRASH";
+
+/// Exit code of a chat node whose configuration is invalid or points to an unusable store. The error on
+/// stderr names the file and the configuration key.
+pub const EXIT_BAD_CONFIGURATION: u8 = 2;

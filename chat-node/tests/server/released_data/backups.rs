@@ -3,13 +3,14 @@
 use std::{fs, net::SocketAddr, path::Path, process::Command};
 
 use age::{secrecy::ExposeSecret, x25519::Identity};
-use contract::log_archive::ArchiverPhase;
 use fixtures::{copy_directory, run};
-use harness::process::Process;
 use tempfile::TempDir;
 
 use super::rooms::{LocalRoom, NodeBinary, SampleRoom};
-use crate::node::{Node, Signal, TIMEOUT, temp_dir, wait_until};
+use crate::{
+    backup::log_archive::Archiver,
+    node::{Node, temp_dir},
+};
 
 /// Extension of the file that holds the private key of an encrypted sample. The file is next to the sample's
 /// directory.
@@ -35,6 +36,12 @@ pub(super) fn restore_command(program: NodeBinary, backup_dir: &Path, data: &Pat
     command
 }
 
+/// Writes the private key of an encrypted sample to `file`.
+pub(super) fn save_key(key: &Identity, file: &Path) {
+    let comment = "# This key protects nothing but the test data beside it.";
+    fs::write(file, format!("{comment}\n{}\n", key.to_string().expose_secret())).expect("written");
+}
+
 /// A single-node room whose sample is a backup or a log archive. Killing the room completes the sample and
 /// discards the data directory.
 pub(super) struct BackupRoom {
@@ -45,7 +52,7 @@ pub(super) struct BackupRoom {
     /// The key to which the backup is encrypted, if any.
     key: Option<Identity>,
     archives_log: bool,
-    archiver: Option<Process>,
+    archiver: Option<Archiver>,
 }
 
 impl BackupRoom {
@@ -80,19 +87,9 @@ impl BackupRoom {
         command
     }
 
-    fn start_archiver(&mut self) {
-        let archiver = Process::start(self.command("archive").args(["--max-lag", "10s"]));
-        self.archiver = Some(archiver.expect("the archiver starts"));
-        wait_until("the archiver has a base backup", || {
-            self.first_node().status().archiver.is_some_and(|status| status.phase == ArchiverPhase::Archiving)
-        });
-    }
-
-    /// Stops the archiver gracefully, which stores everything that was acknowledged so far.
     fn stop_archiver(&mut self) {
-        if let Some(mut archiver) = self.archiver.take() {
-            archiver.signal(Signal::TERM).expect("the archiver runs");
-            assert!(archiver.wait(TIMEOUT).expect("the archiver exits").success());
+        if let Some(archiver) = self.archiver.take() {
+            archiver.stop();
         }
     }
 }
@@ -102,7 +99,8 @@ impl SampleRoom for BackupRoom {
         settings.clone_into(&mut self.settings);
         let addresses = self.room.start(&format!("{settings}listeners: {{backupsOnAdmin: true}}\n"));
         if self.archives_log {
-            self.start_archiver();
+            self.archiver =
+                Some(Archiver::start(self.command("archive").args(["--max-lag", "10s"]), self.first_node()));
         }
         addresses
     }
@@ -129,11 +127,7 @@ impl SampleRoom for BackupRoom {
     fn save(&self, sample: &Path) {
         copy_directory(self.backups.path(), sample);
         if let Some(key) = &self.key {
-            let text = format!(
-                "# This key protects nothing but the test data beside it.\n{}\n",
-                key.to_string().expose_secret()
-            );
-            fs::write(sample.with_extension(KEY_EXTENSION), text).expect("written");
+            save_key(key, &sample.with_extension(KEY_EXTENSION));
         }
     }
 

@@ -3,12 +3,17 @@
 //!
 //! The data is in `chat-node/tests/releases`. The README there explains how to add a release.
 
+mod archived_channels;
+mod auditoriums;
 mod backups;
+mod display_names;
 mod files;
+mod incidents;
 mod kept_channels;
 mod members;
 mod notifications;
 mod recordings;
+mod restores;
 mod resumable_client;
 mod rich_history;
 mod rooms;
@@ -21,9 +26,8 @@ mod visits;
 mod webhooks;
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, SystemTime},
 };
 
@@ -82,7 +86,7 @@ fn check_samples<R: SampleRoom>(kind: &str, room: impl Fn(NodeBinary) -> R) {
         let features = features_of(&sample);
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
         let storage = FileStorage::of_sample(&sample);
-        let mut room = room(provider.proxied_binary(node_command));
+        let mut room = room(provider.proxied_binary());
         let settings = scenario::settings(features, &provider, &storage);
         if is_restored {
             room.restore_backup(&sample, &settings);
@@ -113,6 +117,9 @@ fn check_samples<R: SampleRoom>(kind: &str, room: impl Fn(NodeBinary) -> R) {
         if features >= Features::Uploads {
             check_level_6_data(room.first_node(), &sample, 2, is_restored);
         }
+        if features >= Features::Provenance {
+            check_level_7_data(room.first_node(), &provider, 2);
+        }
     }
 }
 
@@ -124,6 +131,14 @@ fn check_level_6_data(node: &Node, sample: &Path, days: u32, is_restored: bool) 
     kept_channels::check(node.irc, days);
     webhooks::check(node, days);
     uploads::check(node, days, is_restored);
+}
+
+/// Checks the data of feature level 7 that the scenario wrote on its first `days`.
+fn check_level_7_data(node: &Node, provider: &SampleProvider, days: u32) {
+    archived_channels::check(node.irc, days);
+    auditoriums::check(node.irc, days);
+    display_names::check(node.irc, days, provider);
+    webhooks::check_addressees(node, days);
 }
 
 /// Restores each log archive of `kind` to the time of a message near the end of each day. The room must have that
@@ -139,7 +154,7 @@ fn check_points_in_time(kind: &str) {
 
             let storage = FileStorage::of_sample(&sample);
             let settings = scenario::settings(features_of(&sample), &provider, &storage);
-            let mut room = LocalRoom::new(provider.proxied_binary(node_command));
+            let mut room = LocalRoom::new(provider.proxied_binary());
             room.restore_to_time(&sample, time.expect("the recording has the message"), &settings);
             let address = room.start(&settings)[0];
 
@@ -147,6 +162,9 @@ fn check_points_in_time(kind: &str) {
             reader.run(["JOIN #lounge"]);
             assert_eq!(reader.history("#lounge").pop().as_deref(), Some(text), "{}", sample.display());
             check_level_6_data(room.first_node(), &sample, day, true);
+            if features_of(&sample) >= Features::Provenance {
+                check_level_7_data(room.first_node(), &provider, day);
+            }
         }
     }
 }
@@ -293,7 +311,7 @@ fn a_released_encrypted_log_archive_is_restored_to_a_point_in_time() {
 
 #[test]
 fn replaying_a_released_log_gives_the_same_states() {
-    for sample in samples_of("local") {
+    for sample in ["local", incidents::KIND].into_iter().flat_map(samples_of) {
         let data = temp_dir();
         files::unpack(&sample, data.path());
         let compared = states::compare_with_snapshots(data.path());
@@ -324,11 +342,6 @@ fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
     }
 }
 
-/// Returns a command that runs the released binary at `$CHAT_NODE`, which creates new samples.
-fn released_command() -> Command {
-    Command::new(env::var_os("CHAT_NODE").expect("CHAT_NODE must be the path of the released program"))
-}
-
 /// The start of the year 2100 as time since the Unix epoch. Samples are created with the clock set to this
 /// time or later.
 ///
@@ -347,12 +360,12 @@ fn make_samples() {
         now() >= YEAR_2100,
         "the clock must be in the year 2100 or later; see chat-node/tests/releases/README.md"
     );
-    let version = fixtures::output(released_command().arg("--version")).stdout;
+    let version = fixtures::output(node_command().arg("--version")).stdout;
     let version = String::from_utf8(version).expect("text").trim().replace("chat-node ", "");
     let directory = samples_dir().join(&version);
     let features = Features::of_version(&version);
     let provider = SampleProvider::start();
-    let program = provider.proxied_binary(released_command);
+    let program = provider.proxied_binary();
     let make =
         |kind: &str, room: &mut dyn SampleRoom| make_sample(&directory.join(kind), room, features, &provider);
     make("local", &mut LocalRoom::new(program));
@@ -372,6 +385,10 @@ fn make_samples() {
     if features >= Features::Uploads {
         make(ARCHIVE, &mut BackupRoom::with_log_archive(program));
         make(ENCRYPTED_ARCHIVE, &mut BackupRoom::with_log_archive(program).encrypted());
+    }
+    if features >= Features::Provenance {
+        incidents::make_sample(&directory.join(incidents::KIND));
+        restores::make_sample(&directory.join(restores::KIND));
     }
 }
 
@@ -403,6 +420,13 @@ fn make_sample(sample: &Path, room: &mut dyn SampleRoom, features: Features, pro
             kept_channels::write_day(node.irc, day);
             webhooks::write_day(node, day);
             uploads::write_day(node, day);
+        }
+        if features >= Features::Provenance {
+            let node = room.first_node();
+            archived_channels::write_day(node.irc, day);
+            auditoriums::write_day(node.irc, day);
+            display_names::write_day(node.irc, day, provider);
+            webhooks::write_addressees(node, day);
         }
         addresses
     };

@@ -77,7 +77,7 @@ pub(super) fn vapid_key(node: SocketAddr) -> String {
 }
 
 /// Registers `client`, and returns everything that it receives up to the end of the message of the day.
-fn read_welcome(client: &mut Client, nick: &str) -> String {
+pub(super) fn read_welcome(client: &mut Client, nick: &str) -> String {
     client.send(&format!("NICK {nick}\r\nUSER test 0 * :A test\r\nCAP END"));
     client.read_until("the MOTD", |line| line.contains(" 376 ") || line.contains(" 422 ")).join("\n")
 }

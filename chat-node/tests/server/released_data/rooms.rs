@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::{backups, files};
 use crate::{
-    node::{NO_RATE_LIMIT, Node, Signal, StartingNode, temp_dir, wait_until},
+    node::{NO_RATE_LIMIT, Node, Signal, StartingNode, node_command, temp_dir, wait_until},
     room::{self, config_with},
 };
 
@@ -25,17 +25,16 @@ const VOTERS: usize = 3;
 /// Number of nodes of a room with split history. For each shard, one node does not store the history.
 const SPLIT_HISTORY_NODES: usize = VOTERS + 1;
 
-/// A `chat-node` binary: either the binary under test, or the released binary that creates a sample.
+/// The `chat-node` binary, with the environment that the samples need.
 #[derive(Clone, Copy)]
 pub(super) struct NodeBinary {
-    pub(super) binary: fn() -> Command,
     /// Address of the HTTP proxy through which the node reaches the identity provider.
     pub(super) proxy: SocketAddr,
 }
 
 impl NodeBinary {
     pub(super) fn command(self) -> Command {
-        let mut command = (self.binary)();
+        let mut command = node_command();
         for name in ["ALL_PROXY", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"] {
             command.env_remove(name).env_remove(name.to_lowercase());
         }
@@ -98,7 +97,7 @@ impl LocalRoom {
         self.temp_dir.path().join("data")
     }
 
-    fn config(settings: &str) -> String {
+    pub(super) fn config(settings: &str) -> String {
         format!("{NO_RATE_LIMIT}{settings}log: {{local: {{shards: {SHARDS}}}}}\n")
     }
 }

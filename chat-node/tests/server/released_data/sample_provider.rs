@@ -9,7 +9,6 @@ use std::{
     io::{BufRead, BufReader, Write},
     iter,
     net::{SocketAddr, TcpListener, TcpStream},
-    process::Command,
 };
 
 use tempfile::TempDir;
@@ -42,9 +41,9 @@ impl SampleProvider {
         Self { provider, proxy, directory }
     }
 
-    /// Returns `binary` together with the proxy through which it reaches this provider.
-    pub(super) fn proxied_binary(&self, binary: fn() -> Command) -> NodeBinary {
-        NodeBinary { binary, proxy: self.proxy }
+    /// Returns the binary together with the proxy through which it reaches this provider.
+    pub(super) fn proxied_binary(&self) -> NodeBinary {
+        NodeBinary { proxy: self.proxy }
     }
 
     /// Returns the `oidc` entry for the `accounts` section of a node's configuration.

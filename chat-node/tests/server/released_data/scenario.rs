@@ -24,6 +24,8 @@ pub(super) enum Features {
     Segments,
     /// 0.5.0: uploaded files, push subscriptions, hooks, kept channels, history shares, log archives.
     Uploads,
+    /// 0.6.0: archived channels, auditoriums, topic history, display names, the provenance of backups.
+    Provenance,
 }
 
 impl Features {
@@ -33,7 +35,8 @@ impl Features {
             "0.2.0" => Self::Accounts,
             "0.3.0" => Self::Devices,
             "0.4.0" => Self::Segments,
-            _ => Self::Uploads,
+            "0.5.0" => Self::Uploads,
+            _ => Self::Provenance,
         }
     }
 }

@@ -71,6 +71,25 @@ struct Upload {
     content: String,
 }
 
+impl Upload {
+    fn request_head(&self, account: &str) -> String {
+        let Self { name, media_type, content } = self;
+        let credentials = STANDARD.encode(format!("{account}:{PASSWORD}"));
+        format!(
+            "PUT /files/{name} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nAuthorization: Basic {credentials}\r\n\
+             Content-Type: {media_type}\r\nContent-Length: {}\r\n\r\n",
+            content.len()
+        )
+    }
+
+    /// Uploads the file, and returns its URL.
+    fn send(&self, node: &Node, account: &str) -> String {
+        let (status, _, url) = raw_http_request(node.web, &(self.request_head(account) + &self.content));
+        assert_eq!(status, 201, "{url}");
+        url.trim().to_owned()
+    }
+}
+
 /// Returns the file that is uploaded on `day`.
 fn upload_of(day: u32) -> Upload {
     if day == 1 {
@@ -87,23 +106,24 @@ pub(super) fn write_day(node: &Node, day: u32) {
     wait_for_storage(node);
     let account = format!("uploader{day}");
     let mut uploader = connect_with_new_account(node.irc, &account);
-    let Upload { name, media_type, content } = upload_of(day);
-    let credentials = STANDARD.encode(format!("{account}:{PASSWORD}"));
-    let head = format!(
-        "PUT /files/{name} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nAuthorization: Basic {credentials}\r\n\
-         Content-Type: {media_type}\r\nContent-Length: {}\r\n\r\n",
-        content.len()
-    );
-    let (status, _, url) = raw_http_request(node.web, &format!("{head}{content}"));
-    assert_eq!(status, 201, "{url}");
-    uploader.run(["JOIN #uploads", &format!("PRIVMSG #uploads :{}", url.trim())]);
+    let upload = upload_of(day);
+    let url = upload.send(node, &account);
+    uploader.run(["JOIN #uploads", &format!("PRIVMSG #uploads :{url}")]);
     uploader.quit("");
 
     let mut interrupted = TcpStream::connect(node.web).expect("connected");
-    interrupted.write_all(head.as_bytes()).expect("sent");
+    interrupted.write_all(upload.request_head(&account).as_bytes()).expect("sent");
     wait_until("the upload has started", || files_status(node).count > u64::from(day));
     drop(interrupted);
     wait_until("the interrupted upload is removed", || files_status(node).count == u64::from(day));
+}
+
+/// Uploads a file to a room that has no other file, and waits until a cleanup has deleted it. Returns its URL.
+pub(super) fn upload_and_wait_for_cleanup(node: &Node, account: &str) -> String {
+    let upload = Upload { name: "draft.txt", media_type: "text/plain", content: "unshared".to_owned() };
+    let url = upload.send(node, account);
+    wait_until("a cleanup deletes the file", || node.log_output().contains("deleted unused files"));
+    url
 }
 
 /// Checks that the links of the first `days` lead to their files, and that the room accounts for those files.
@@ -137,7 +157,7 @@ pub(super) fn check(node: &Node, days: u32, is_restored: bool) {
     );
 }
 
-fn wait_for_storage(node: &Node) {
+pub(super) fn wait_for_storage(node: &Node) {
     wait_until("the node has checked the file storage", || files_status(node).is_checked);
 }
 

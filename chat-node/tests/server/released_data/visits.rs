@@ -82,7 +82,7 @@ fn say(client: &mut ResumableClient, target: &str, text: &str) {
     client.run([&*command]);
 }
 
-fn device_token(client: &mut ResumableClient) -> String {
+pub(super) fn device_token(client: &mut ResumableClient) -> String {
     client.find_or_wait(" SIGNIN TOKEN ").rsplit(' ').next().expect("a token").to_owned()
 }
 
@@ -265,7 +265,7 @@ fn check_devices(node: SocketAddr, day: u32, tokens: &str) {
 }
 
 /// Authenticates with a SASL `message`. Returns the account name, or `None` if authentication fails.
-fn authenticate(node: SocketAddr, mechanism: &str, message: &str) -> Option<String> {
+pub(super) fn authenticate(node: SocketAddr, mechanism: &str, message: &str) -> Option<String> {
     let mut client = Client::connect(node);
     client.send(&format!("CAP REQ :sasl chatroom.dev/sign-in\r\nAUTHENTICATE {mechanism}"));
     client.wait("AUTHENTICATE +");

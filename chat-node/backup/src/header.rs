@@ -6,13 +6,15 @@
 
 use std::io::Write;
 
+use chat_state::channels::Snapshot;
 use flate2::{Compression, GzBuilder, bufread::GzDecoder, write::GzEncoder};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     archive::RoomSnapshot,
     encryption,
-    log_archive::{Cut, ShardProgress},
+    log_archive::{Cut, ShardProgress, time_from_ms},
     provenance::Provenance,
     storage::{BackupStorage, StorageError},
 };
@@ -24,7 +26,7 @@ pub const HTTP_HEADER: &str = "chatroom-backup-header";
 const MAX_HEADER_BYTES: u64 = 64 << 10;
 
 /// What a backup or log file says about its own content.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FileHeader {
     /// The name under which the file was first stored.
@@ -36,6 +38,13 @@ pub struct FileHeader {
     /// Whether an archiver was following the room's log.
     #[serde(default)]
     pub is_archived: bool,
+    /// The room's aging clock when the backup was taken. Unlike the time in the name, it never decreases along one log.
+    /// `None` in log files, and in backups from before release 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_time: Option<Timestamp>,
+    /// Whether the backup is known to have no messages, self-registered accounts, registered channels or server bans.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
 }
 
 impl FileHeader {
@@ -53,7 +62,16 @@ impl FileHeader {
             position: shard.position(),
         });
         let cut = Cut([first].into_iter().chain(others).collect());
-        Self { name: String::new(), cut, provenance: Provenance::of_snapshot(room), is_archived }
+        let log_time_ms =
+            channels.iter().map(Snapshot::expiry_time_ms).fold(directory.expiry_time_ms(), u64::max);
+        Self {
+            name: String::new(),
+            cut,
+            provenance: Provenance::of_snapshot(room),
+            is_archived,
+            log_time: Some(time_from_ms(log_time_ms)),
+            is_unused: !directory.has_user_data() && !channels.iter().any(Snapshot::has_user_data),
+        }
     }
 
     pub fn encode(&self) -> Vec<u8> {

@@ -16,11 +16,9 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     header::FileHeader,
-    histories::Histories,
     listing::{Listing, to_listed_backup},
     log_archive::{FileSlot, MANIFEST_EXTENSION, StoredTimeline, Timeline, TimelineName, map_concurrently},
     name::{BackupName, Label},
-    retention::Retention,
     storage::{BackupStorage, DirEntry, StorageError},
 };
 
@@ -46,6 +44,8 @@ pub struct StoredBackup {
     pub file: String,
     /// The name under which the backup was first stored. It differs from `file` for a renamed copy.
     pub name: BackupName,
+    /// The time in the name, or an earlier time if other files show that the clock which named the backup was wrong.
+    pub(crate) taken_at: Timestamp,
     /// The file's size, or 0 if the directory could not be listed.
     pub(crate) bytes: u64,
     /// `None` if the backup is from before release 0.6.0, or if its header cannot be read.
@@ -63,7 +63,7 @@ impl StoredBackup {
         let name = header.as_ref().and_then(|header| BackupName::parse(&header.name));
         let header = header.filter(|_| name.is_some());
         let name = name.or_else(|| BackupName::parse_original(file));
-        name.map(|name| Self { file: file.to_owned(), name, bytes, header })
+        name.map(|name| Self { file: file.to_owned(), taken_at: name.taken_at, name, bytes, header })
     }
 
     pub(crate) fn is_copy(&self) -> bool {
@@ -125,13 +125,15 @@ impl Inventory {
         let has_archive = entries.iter().any(|entry| entry.name == DIRECTORY);
         let timelines = if has_archive { self.reload_timelines(storage)? } else { BTreeMap::new() };
         let listing = Listing::new(entries);
-        Ok(Self {
+        let mut inventory = Self {
             location: storage.location(""),
             listing,
             backups,
             timelines,
             missing_files: BTreeMap::new(),
-        })
+        };
+        inventory.correct_backup_times(Timestamp::now());
+        Ok(inventory)
     }
 
     fn reload_timelines(
@@ -159,32 +161,6 @@ impl Inventory {
             self.missing_files.insert(name.clone(), stored.timeline.missing_files(storage, 1)?);
         }
         Ok(())
-    }
-
-    /// Deletes the backups that have expired when the backup `newest` is taken, and then the parts of the log archive
-    /// that only those backups needed.
-    pub fn delete_expired(
-        &mut self,
-        storage: &dyn BackupStorage,
-        retention: Retention,
-        newest: &BackupName,
-    ) -> Result<(), StorageError> {
-        let base_backups = self
-            .timelines
-            .values()
-            .filter_map(|stored| BackupName::parse(&stored.timeline.base.as_ref()?.name))
-            .collect();
-        // A room and its restored copy may use the same label. Neither deletes the end of a competing history.
-        let last_backups = Histories::new(self).last_backup_of_each_room();
-        for name in retention.expired(self.listing.names().cloned().collect(), newest, &base_backups) {
-            let file = name.to_string();
-            if !last_backups.contains(&file) {
-                storage.delete(&file)?;
-                self.listing.remove(&name);
-                self.backups.retain(|backup| backup.file != file);
-            }
-        }
-        self.delete_unneeded_log(storage, newest.label.as_ref())
     }
 
     /// Returns the name, time and size of each backup, oldest first.

@@ -7,7 +7,7 @@
 //! - [`gap`] describes the damaged history that an incomplete backup lacks.
 //! - [`storage`] stores backups on a disk or in S3.
 //! - [`name`] defines the file names, which contain the time of the backup.
-//! - [`retention`] selects the expired backups by their names.
+//! - [`retention`] selects the expired backups by their names, and [`expiry`] deletes them if a later copy exists.
 //! - [`discovery`] finds the backup directories of all rooms in a bucket or on a volume.
 //! - [`listing`] lists a directory, which may contain the backups of several rooms.
 //! - [`log_archive`] stores and replays the log entries that follow the backups.
@@ -16,8 +16,10 @@
 //! - [`restore`] plans a restore from that summary, and replays the log archive.
 
 pub mod archive;
+mod backup_times;
 pub mod discovery;
 pub mod encryption;
+pub mod expiry;
 pub mod gap;
 pub mod header;
 pub mod histories;

@@ -3,6 +3,7 @@
 
 use std::{
     cell::RefCell,
+    collections::BTreeMap,
     io::{self, Read, Write},
     num::NonZeroUsize,
     path::PathBuf,
@@ -14,13 +15,14 @@ use chat_backup::{
     encryption::Recipients,
     gap,
     header::{self, FileHeader},
-    histories::Histories,
+    histories::{Histories, NewestBackup},
     inventory::Inventory,
     log_archive::Cut,
     name::{BackupName, Label},
     retention::Retention,
     storage::{self, BackupStorage, StorageError},
 };
+use chat_state::ids::{Lineage, Position};
 use clap::Args;
 use contract::{backup::Report, duration::Span};
 use jiff::Timestamp;
@@ -120,21 +122,24 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
         inventory.replace(reloaded);
         Ok::<_, StorageError>(())
     };
-    let delete_expired = |newest: &BackupName| {
-        let Some(retention) = retention else { return Ok(()) };
+    let delete_expired = |newest: NewestBackup<'_>| {
+        let Some(retention) = retention else { return Ok(None) };
         reload()?;
         inventory.borrow_mut().delete_expired(&*folder, retention, newest)
     };
 
-    let StoredBackup { name, bytes, gaps, .. } = retry(wait.as_duration(), || {
+    let StoredBackup { name, bytes, gaps, lineage_ends, .. } = retry(wait.as_duration(), || {
         // Also delete before storing, so that a lower retention frees space on a full volume. Errors are
         // reported by the second call below.
-        let before_storing = |name: &BackupName| drop(delete_expired(name));
+        let before_storing =
+            |name: &BackupName| drop(delete_expired(NewestBackup { name, lineage_ends: &[] }));
         take_backup(&nodes, &*folder, shared.label.as_ref(), recipients.as_ref(), before_storing)
     })?;
-    let not_deleted = delete_expired(&name).err().map(|error| error.to_string());
-    let not_deleted =
-        not_deleted.or_else(|| folder.keeps_deleted_files().then(|| VERSIONED_BUCKET_WARNING.to_owned()));
+    let not_deleted = match delete_expired(NewestBackup { name: &name, lineage_ends: &lineage_ends }) {
+        Err(error) => Some(error.to_string()),
+        Ok(Some(last_copies)) => Some(last_copies.to_string()),
+        Ok(None) => folder.keeps_deleted_files().then(|| VERSIONED_BUCKET_WARNING.to_owned()),
+    };
     // Ignore listing errors, because write-only credentials are enough to store a backup.
     let inventory = reload().map(|()| inventory.take()).unwrap_or_default();
     let competing = Histories::new(&inventory).competing_with_backup(&name.to_string());
@@ -224,6 +229,8 @@ pub(crate) struct StoredBackup {
     pub(crate) cut: Cut,
     /// The time of the newest log entry that the backup includes, in Unix milliseconds.
     pub(crate) newest_entry_ms: u64,
+    /// See [`NewestBackup::lineage_ends`].
+    lineage_ends: Vec<BTreeMap<Lineage, Position>>,
     bytes: u64,
     /// Describes the damaged history that the backup lacks, if any.
     gaps: Option<String>,
@@ -247,12 +254,14 @@ fn verify_and_store(
     let mut tee = TeeReader { input: response, out: header::gzip_encoder(file, header), write_error: None };
     let mut cut = Cut::default();
     let mut newest_entry_ms = 0;
+    let mut lineage_ends = Vec::new();
     let on_shard = |shard| {
-        let (progress, time_ms) = match shard {
-            Shard::Directory(state) => (state.as_ref().into(), state.time_ms()),
-            Shard::Channels(state, _) => (state.as_ref().into(), state.time_ms()),
+        let (progress, time_ms, ends) = match shard {
+            Shard::Directory(state) => (state.as_ref().into(), state.time_ms(), state.lineage_ends()),
+            Shard::Channels(state, _) => (state.as_ref().into(), state.time_ms(), state.lineage_ends()),
         };
         cut.0.push(progress);
+        lineage_ends.push(ends);
         newest_entry_ms = time_ms.max(newest_entry_ms);
     };
     let read = archive::read(&mut tee, on_shard, |_, _| Ok(()));
@@ -274,7 +283,7 @@ fn verify_and_store(
         return Ok(None);
     }
     let bytes = tee.out.finish().map_err(StorageError::from)?.finish()?;
-    Ok(Some(StoredBackup { name, cut, newest_entry_ms, bytes, gaps }))
+    Ok(Some(StoredBackup { name, cut, newest_entry_ms, lineage_ends, bytes, gaps }))
 }
 
 /// A reader that copies everything it reads from `input` to `out`.

@@ -14,7 +14,7 @@ use contract::{
     log_archive::format_ranges,
 };
 
-use super::BackupError;
+use super::{BackupError, restore::describe_left_behind};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -77,7 +77,7 @@ fn describe_default_restore(inventory: &Inventory) -> Option<String> {
     };
     let mut text = format!("A restore would {plan}");
     text.extend(plan.gap_and_warnings().map(|warning| format!("\nwarning: {warning}")));
-    Some(text)
+    Some(text + &describe_left_behind(&plan.left_behind(plan.expected.as_ref())))
 }
 
 fn format_table(backups: &[ListedBackup]) -> String {

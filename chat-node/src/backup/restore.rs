@@ -125,7 +125,11 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
             let mut text =
                 format!("restored {location}, a backup of the room {:?}, into {log}", backup.manifest.room);
             if let Some(time) = backup.source.plan.reaches.filter(|_| backup.source.needs_replay()) {
-                text += &format!("\nthe room contains everything up to {}", format_time(time));
+                let time = format_time(time);
+                // The times have one format, so they sort as text.
+                let lacks_earlier_data = backup.left_behind.iter().any(|history| history.until <= time);
+                let content = if lacks_earlier_data { "the restored history" } else { "everything" };
+                text += &format!("\nthe room contains {content} up to {time}");
             }
             if arguments.without_history {
                 text += &format!(
@@ -198,6 +202,14 @@ fn describe_missing_data(backup: &VerifiedBackup) -> String {
     text.extend(plan.gap.iter().map(|gap| format!("\nlater changes were not restored: {gap}")));
     text.extend(describe_damage(backup).map(|damage| format!("\n{damage}")));
     text.extend(plan.warnings.iter().map(|warning| format!("\nwarning: {warning}")));
+    text += &describe_left_behind(left_behind);
+    text.extend(plan.others.iter().map(format_other_backup));
+    text
+}
+
+/// Returns a warning and a remedy for each history that has data which a restore omits, each preceded by a line break.
+pub(super) fn describe_left_behind(left_behind: &[History]) -> String {
+    let mut text = String::new();
     for History { name, backup, until, changes } in left_behind {
         let amount = match changes {
             Some(1) => "1 change".to_owned(),
@@ -213,7 +225,6 @@ fn describe_missing_data(backup: &VerifiedBackup) -> String {
     if !left_behind.is_empty() {
         text += &format!("\n{REMEDY_HINT}");
     }
-    text.extend(plan.others.iter().map(format_other_backup));
     text
 }
 

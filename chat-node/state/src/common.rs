@@ -118,6 +118,11 @@ impl CommonState {
         *self.lineages.values().next_back().expect("a shard always has a lineage")
     }
 
+    pub(crate) fn lineage_ends(&self) -> BTreeMap<Lineage, Position> {
+        let ends = self.lineages.keys().skip(1).chain([&self.position]);
+        self.lineages.values().copied().zip(ends.copied()).collect()
+    }
+
     pub(crate) fn lineage_at(&self, position: Position) -> Lineage {
         let before = Position(position.0.saturating_sub(1));
         self.lineages.range(..=before).next_back().map_or_else(|| self.lineage(), |(_, lineage)| *lineage)
@@ -303,6 +308,11 @@ macro_rules! impl_common_methods {
             /// and the position are both part of the event's IRC `msgid`.
             pub fn lineage_at(&self, position: Position) -> Lineage {
                 self.state.common.lineage_at(position)
+            }
+
+            /// Returns every lineage of this shard's log, with the position of its last event.
+            pub fn lineage_ends(&self) -> BTreeMap<Lineage, Position> {
+                self.state.common.lineage_ends()
             }
 
             /// Starts a new lineage (log generation), to which all subsequent events belong. Every replica

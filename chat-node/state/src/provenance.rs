@@ -75,6 +75,12 @@ impl VersionVector {
         other.count_missing_from(self) == 0
     }
 
+    /// Returns whether this vector still counts the latest lineage of `other`. Otherwise, [`Self::includes`] may be true
+    /// only because this vector has dropped that lineage.
+    pub fn counts_latest_lineage_of(&self, other: &Self) -> bool {
+        other.0.keys().next_back().is_none_or(|latest| self.0.contains_key(latest))
+    }
+
     /// Returns whether users made changes in `lineage` or in a later lineage.
     pub fn has_changes_since(&self, lineage: Lineage) -> bool {
         self.0.range(lineage..).next().is_some()

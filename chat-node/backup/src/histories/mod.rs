@@ -6,24 +6,24 @@
 //! has several heads, their histories compete.
 //!
 //! Candidates are compared by their version vectors. `unversioned.rs` compares the candidates that have none.
+//! `copies.rs` has the stricter comparison that allows retention to delete a file.
 
+mod candidate;
+mod copies;
 mod unversioned;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chat_state::{
-    directory::DataId,
-    ids::Lineage,
-    provenance::{Discarded, Restores},
-};
+use chat_state::{ids::Lineage, provenance::Discarded};
 use contract::backup::{History, MAX_LISTED_HISTORIES};
 use jiff::Timestamp;
 
+pub(crate) use self::candidate::Candidate;
+pub use self::copies::NewestBackup;
 use crate::{
     inventory::{Inventory, StoredBackup},
-    log_archive::{Cut, StoredTimeline, Timeline, TimelineName, format_time, time_from_ms, time_to_ms},
-    name::{Label, TIME_FORMAT},
-    provenance::Provenance,
+    log_archive::{StoredTimeline, Timeline, TimelineName, time_from_ms, time_to_ms},
+    name::Label,
 };
 
 /// The candidates of a backup directory.
@@ -40,163 +40,11 @@ pub struct Histories<'a> {
     overlapping: BTreeSet<&'a TimelineName>,
 }
 
-/// The data that a backup and the timeline after it contain. At least one of the two is present.
-#[derive(Debug)]
-pub(crate) struct Candidate<'a> {
-    backup: Option<&'a StoredBackup>,
-    pub(crate) stored_timeline: Option<&'a StoredTimeline>,
-    /// The time of the newest data.
-    pub(crate) until: Timestamp,
-    pub(crate) provenance: Option<Provenance>,
-    /// Whether the backup has no header, and might belong to another timeline instead.
-    is_ambiguous: bool,
-}
-
 #[derive(Clone, Copy)]
 struct FirstFile<'a> {
     time: Timestamp,
     /// The oldest timeline with the label, if there is any.
     timeline: Option<&'a Timeline>,
-}
-
-impl<'a> Candidate<'a> {
-    fn new(backup: Option<&'a StoredBackup>, stored_timeline: Option<&'a StoredTimeline>) -> Self {
-        let taken_at = backup.map(|backup| backup.name.taken_at);
-        let archived_until = stored_timeline.map(|stored| stored.timeline.latest_time());
-        let until = taken_at.max(archived_until).expect("there is a backup or a timeline");
-        let header = backup.and_then(|backup| backup.header.as_ref());
-        let of_backup = header.and_then(|header| header.provenance.clone());
-        let provenance = match stored_timeline {
-            None => of_backup,
-            Some(StoredTimeline { timeline, has_exact_end, .. }) => match (of_backup, &timeline.provenance) {
-                (Some(mut merged), Some(archived)) => {
-                    merged.changes.merge(&archived.changes);
-                    Some(merged)
-                }
-                (of_backup @ Some(_), None) => {
-                    let covers_end =
-                        *has_exact_end && header.is_some_and(|own| own.cut.covers(&timeline.end));
-                    of_backup.filter(|_| covers_end || timeline.file_count == 0)
-                }
-                (None, archived) => archived.clone().filter(|_| archived_until >= taken_at),
-            },
-        };
-        Self { backup, stored_timeline, until, provenance, is_ambiguous: false }
-    }
-
-    /// Returns the backup. Must not be called for an [orphan](Histories::orphans).
-    pub(crate) fn backup(&self) -> &'a StoredBackup {
-        self.backup.expect("only an orphan has no backup")
-    }
-
-    pub(crate) fn timeline(&self) -> Option<&'a Timeline> {
-        self.stored_timeline.map(|stored| &stored.timeline)
-    }
-
-    pub(crate) fn data_id(&self) -> Option<DataId> {
-        self.timeline().map(|timeline| timeline.data_id).or_else(|| self.backup?.name.data_id())
-    }
-
-    fn label(&self) -> Option<&'a Label> {
-        self.backup.map_or_else(|| self.timeline()?.name.label(), |backup| backup.name.label.as_ref())
-    }
-
-    /// Returns the restores that the data has gone through. The backup records them even if the changes in its timeline
-    /// are unknown.
-    pub(crate) fn restores(&self) -> Option<&Restores> {
-        let of_backup = || self.backup?.header.as_ref()?.provenance.as_ref();
-        self.provenance.as_ref().or_else(of_backup).map(|provenance| &provenance.restores)
-    }
-
-    /// Returns a cut with the lineages of this candidate's log, if any file records them.
-    fn cut(&self) -> Option<&'a Cut> {
-        let of_timeline = || self.timeline().map(|timeline| &timeline.start).filter(|cut| !cut.0.is_empty());
-        self.backup.and_then(|backup| Some(&backup.header.as_ref()?.cut)).or_else(of_timeline)
-    }
-
-    pub(crate) fn has_same_timeline(&self, other: &Self) -> bool {
-        self.timeline().zip(other.timeline()).is_some_and(|(own, other)| own.name == other.name)
-    }
-
-    /// Returns whether both candidates are known to come from one uninterrupted log.
-    pub(crate) fn has_same_log(&self, other: &Self) -> bool {
-        let has_same_lineages =
-            self.cut().zip(other.cut()).is_some_and(|(own, other)| own.has_same_lineages(other));
-        let is_interrupted = self.lacks_end_of(other) || other.lacks_end_of(self);
-        self.has_same_timeline(other)
-            || (self.data_id() == other.data_id() && has_same_lineages && !is_interrupted)
-    }
-
-    /// Returns whether this candidate's log had gone back behind the end of `earlier`, without starting a new lineage.
-    /// This happens if all disks of a room return to a snapshot. Version vectors cannot show it.
-    fn lacks_end_of(&self, earlier: &Self) -> bool {
-        let start = match (self.timeline(), self.backup) {
-            (Some(timeline), _) => {
-                timeline.gap.as_ref().map(|_| (timeline.name.started_at(), &timeline.start))
-            }
-            (None, backup) => {
-                backup.and_then(|backup| Some((backup.name.taken_at, &backup.header.as_ref()?.cut)))
-            }
-        };
-        let end = earlier.timeline().map(|timeline| &timeline.end).or_else(|| earlier.cut());
-        start.zip(end).is_some_and(|((started_at, start), end)| {
-            let is_later = !self.has_same_timeline(earlier) && started_at > earlier.until;
-            is_later
-                && self.data_id() == earlier.data_id()
-                && start.has_same_lineages(end)
-                && !start.covers(end)
-        })
-    }
-
-    /// Returns whether both candidates were written by one room, without a restore or a data loss in between.
-    pub(crate) fn has_same_room(&self, other: &Self) -> bool {
-        let last_restore = |candidate: &Self| candidate.restores().and_then(Restores::last_lineage);
-        self.label() == other.label() && last_restore(self) == last_restore(other)
-    }
-
-    /// Returns the key that decides between two candidates with the same changes. The choice of the latest explicit
-    /// restore comes first, and then the time.
-    fn rank(&self) -> impl Ord + use<'a> {
-        (self.restores().and_then(|restores| restores.discarded.lineage), self.order_in_time())
-    }
-
-    /// Returns a key that orders candidates by time. It is unique within a directory.
-    fn order_in_time(&self) -> impl Ord + use<'a> {
-        let backup = self.backup.map(|backup| (&backup.name, !backup.is_copy(), &backup.file));
-        (self.until, !self.is_ambiguous, backup, self.timeline().map(|timeline| &timeline.name))
-    }
-
-    /// Returns the name of an orphan's base backup, if it had one.
-    fn lost_base(&self) -> Option<&'a String> {
-        Some(&self.timeline()?.base.as_ref()?.name)
-    }
-
-    /// Returns the name by which an administrator confirms that this history may be discarded.
-    pub(crate) fn history_name(&self) -> String {
-        match self.restores().and_then(Restores::last_lineage) {
-            Some(lineage) => format!("restored-{}", lineage_time(lineage).strftime(TIME_FORMAT)),
-            None => self.label().map_or_else(|| "unlabelled".to_owned(), Label::to_string),
-        }
-    }
-
-    /// Describes the history that ends with this candidate, with the number of changes that `other` lacks.
-    pub(crate) fn describe(&self, other: Option<&Provenance>) -> History {
-        History {
-            name: self.history_name(),
-            backup: self
-                .backup
-                .map(|backup| &backup.file)
-                .or_else(|| self.lost_base())
-                .cloned()
-                .unwrap_or_default(),
-            until: format_time(self.until),
-            changes: self
-                .provenance
-                .as_ref()
-                .zip(other)
-                .and_then(|(own, other)| own.count_missing_from(other)),
-        }
-    }
 }
 
 fn lineage_time(lineage: Lineage) -> Timestamp {
@@ -248,10 +96,12 @@ impl<'a> Histories<'a> {
         Self { candidates, orphans, first_files, first_times, overlapping }
     }
 
-    /// Returns whether `newer` contains all changes of `older`, or was explicitly chosen over them.
+    /// Returns whether `newer` contains all changes of `older`, or was explicitly chosen over them. A later
+    /// installation also covers an installation that was never used.
     pub(crate) fn covers(&self, newer: &Candidate<'_>, older: &Candidate<'_>) -> bool {
         match (&newer.provenance, &older.provenance) {
-            _ if newer.lacks_end_of(older) || older.lacks_end_of(newer) => false,
+            _ if newer.contradicts(older) => false,
+            _ if older.is_unused() && newer.data_id() != older.data_id() && newer.until > older.until => true,
             (Some(newer), Some(older)) => newer.contains_or_discards(older),
             _ if has_discarded_unversioned(newer, older) => true,
             _ if has_discarded_unversioned(older, newer) => false,
@@ -267,7 +117,7 @@ impl<'a> Histories<'a> {
     /// enough.
     pub(crate) fn continues(&self, newer: &Candidate<'_>, older: &Candidate<'_>) -> bool {
         match (&newer.provenance, &older.provenance) {
-            _ if newer.lacks_end_of(older) || older.lacks_end_of(newer) => false,
+            _ if newer.contradicts(older) => false,
             (Some(newer), Some(older)) => newer.contains(older),
             _ => {
                 let has_same_data = older.data_id().is_none_or(|id| newer.data_id() == Some(id));
@@ -279,6 +129,24 @@ impl<'a> Histories<'a> {
     /// Returns the ends of the directory's histories, highest rank first.
     pub(crate) fn heads(&self) -> Vec<&Candidate<'a>> {
         self.heads_among(self.candidates.iter().collect())
+    }
+
+    /// Returns the heads, followed by the ends of the histories that a restore has discarded, newest first.
+    pub(crate) fn heads_and_discarded(&self) -> Vec<&Candidate<'a>> {
+        let mut ends = self.heads();
+        let is_continued = |older: &Candidate<'a>| {
+            let is_in_head =
+                ends.iter().any(|head| std::ptr::eq(*head, older) || self.continues(head, older));
+            is_in_head
+                || self.candidates.iter().any(|newer| {
+                    self.continues(newer, older)
+                        && (!self.continues(older, newer) || newer.rank() > older.rank())
+                })
+        };
+        let mut discarded: Vec<_> = self.candidates.iter().filter(|older| !is_continued(older)).collect();
+        discarded.sort_by_key(|end| std::cmp::Reverse(end.until));
+        ends.append(&mut discarded);
+        ends
     }
 
     /// Returns the candidates that no other one of `candidates` supersedes.
@@ -319,7 +187,7 @@ impl<'a> Histories<'a> {
     pub(crate) fn describe_all(heads: &[&Candidate<'_>]) -> Vec<History> {
         let describe = |head: &&Candidate<'_>| {
             let others = heads.iter().filter(|other| !std::ptr::eq(**other, *head));
-            let compared = others.map(|other| head.describe(other.provenance.as_ref()));
+            let compared = others.map(|other| head.describe(Some(other)));
             compared
                 .min_by_key(|history| history.changes.unwrap_or(u64::MAX))
                 .unwrap_or_else(|| head.describe(None))
@@ -349,7 +217,9 @@ impl<'a> Histories<'a> {
     fn competing_with(&self, own: &Candidate<'a>) -> Vec<History> {
         let is_own_history = |other: &Candidate<'a>| {
             let is_same_room = other.has_same_log(own) || other.has_same_room(own);
-            std::ptr::eq(other, own) || (is_same_room && (self.covers(own, other) || self.covers(other, own)))
+            // If an earlier lineage has more changes than the room, the room has lost them.
+            let is_successor = || self.covers(other, own) && !other.has_earlier_lineage_than(own);
+            std::ptr::eq(other, own) || (is_same_room && (self.covers(own, other) || is_successor()))
         };
         let started_at = self.room_start(own, None);
         let competes = |other: &&Candidate<'a>| {
@@ -361,16 +231,7 @@ impl<'a> Histories<'a> {
             self.candidates.iter().chain(self.orphans.iter().filter(|orphan| orphan.lost_base().is_some()));
         let others = self.heads_among(all.filter(|other| !is_own_history(other)).collect());
         let competing = others.into_iter().filter(competes).take(MAX_LISTED_HISTORIES);
-        competing.map(|other| other.describe(own.provenance.as_ref())).collect()
-    }
-
-    /// Returns the file name of each head's backup, unless the same room has taken a later backup.
-    pub(crate) fn last_backup_of_each_room(&self) -> BTreeSet<String> {
-        let is_last = |head: &&Candidate<'a>| {
-            !self.candidates.iter().any(|later| later.has_same_room(head) && later.until > head.until)
-        };
-        let heads = self.heads().into_iter().filter(|head| head.provenance.is_some());
-        heads.filter(is_last).map(|head| head.backup().file.clone()).collect()
+        competing.map(|other| other.describe(Some(own))).collect()
     }
 
     /// Adds everything that the directory contains to `discarded`.

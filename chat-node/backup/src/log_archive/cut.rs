@@ -61,6 +61,11 @@ impl Cut {
             && self.holds_for_all_shards(other, |own, other| own.index >= other.index)
     }
 
+    /// Returns whether this cut includes all entries that `other` includes, and at least one more.
+    pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
+        self.covers(other) && !other.covers(self)
+    }
+
     /// Returns whether the entries between the two cuts produced no events.
     pub fn has_same_events(&self, other: &Self) -> bool {
         self.holds_for_all_shards(other, |own, other| own.position == other.position)

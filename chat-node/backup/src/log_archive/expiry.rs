@@ -1,5 +1,7 @@
 //! Deletes the parts of the log archive that no remaining backup needs.
 
+use std::collections::BTreeSet;
+
 use super::{LogFileName, TimelineName, map_concurrently};
 use crate::{
     inventory::Inventory,
@@ -9,20 +11,29 @@ use crate::{
 
 impl Inventory {
     /// Deletes the log files that precede the oldest backup of their timeline, and the timelines that have no
-    /// backup left. Only the archive of the room with the given label and data ID is affected.
+    /// backup left and are not in `kept`.
+    ///
+    /// Only the archive of the room with the given label and data ID is affected.
     pub(crate) fn delete_unneeded_log(
         &self,
         storage: &dyn BackupStorage,
         label: Option<&Label>,
+        kept: &BTreeSet<TimelineName>,
     ) -> Result<(), StorageError> {
         for stored in self.timelines_of(label) {
             let timeline = &stored.timeline.name;
             // A renamed copy usually never expires, so it would retain the whole archive forever.
-            match self.backups_during(&stored.timeline).find(|backup| !backup.is_copy()) {
-                Some(first) => {
-                    delete_files(storage, timeline, |file| file.precedes_backup(first.name.taken_at))?;
+            let backups = self.backups_during(&stored.timeline).filter(|backup| !backup.is_copy());
+            match backups.map(|backup| backup.taken_at).min() {
+                Some(oldest) => {
+                    // The backup's time was not checked against the files that were stored after the inventory was loaded.
+                    let last_known = stored.timeline.file_count;
+                    delete_files(storage, timeline, |file| {
+                        file.number <= last_known && file.precedes_backup(oldest)
+                    })?;
                 }
-                None if self.is_replaced(&stored.timeline)
+                None if !kept.contains(timeline)
+                    && self.is_replaced(&stored.timeline)
                     && self.backups_during(&stored.timeline).next().is_none() =>
                 {
                     delete_files(storage, timeline, |_| true)?;

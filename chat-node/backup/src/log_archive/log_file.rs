@@ -88,8 +88,13 @@ impl LogFile {
         provenance: Option<Provenance>,
         recipients: Option<&Recipients>,
     ) -> io::Result<Self> {
-        let header =
-            FileHeader { name: name.to_string(), cut: batch.through.clone(), provenance, is_archived: true };
+        let header = FileHeader {
+            name: name.to_string(),
+            cut: batch.through.clone(),
+            provenance,
+            is_archived: true,
+            ..FileHeader::default()
+        };
         let mut encoder = header::gzip_encoder(Vec::new(), Some(&header));
         writeln!(encoder, "{name}")?;
         encoder.write_all(&batch.encode())?;

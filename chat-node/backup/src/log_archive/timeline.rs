@@ -59,7 +59,7 @@ impl TimelineName {
         self.0.data_id().expect("the name of a timeline has a data ID")
     }
 
-    pub(super) fn directory(&self) -> String {
+    pub(crate) fn directory(&self) -> String {
         format!("{DIRECTORY}/{self}")
     }
 

@@ -1,7 +1,7 @@
 //! Plans a restore from the summary of a backup directory. This module does no I/O.
 //!
 //! The rule: a restore returns the newest data that can be recovered, or exactly what the user asked for. If it leaves
-//! newer data behind, it says how much, and how to get it. If two histories compete, it stops and lists them.
+//! saved data behind, it says how much, and how to get it. If two histories compete, it stops and lists them.
 
 use std::fmt;
 
@@ -73,7 +73,7 @@ pub struct Plan {
     /// The newest backup of each other label. Empty if the backup was selected by name.
     pub others: Vec<ListedBackup>,
     /// The changes that the result must contain, according to the files' headers.
-    pub(super) expected: Option<Provenance>,
+    pub expected: Option<Provenance>,
     /// The histories that may have data which the result lacks.
     later_data: Vec<(History, Option<Provenance>)>,
     /// The data that this restore decides against. `None` unless the request is an explicit choice.
@@ -166,7 +166,7 @@ fn plan_selection(
         plan.others = source.listing.newest_of_other_rooms(&backup.name);
     }
     let reaches = match target {
-        RestoreTarget::Backup => backup.name.taken_at,
+        RestoreTarget::Backup => backup.taken_at,
         _ => request.target_time().unwrap_or(start.until),
     };
     plan.reaches = Some(reaches);
@@ -190,20 +190,16 @@ fn plan_selection(
         rewind::check_not_repeated(source, histories, request, named.unwrap_or(start), end)?;
     }
 
-    let mut others = histories.heads();
-    if target.is_rewind() {
-        // The selected history may have been discarded, and is then not among the heads.
-        let own_ends = histories.follow(start).into_iter();
-        others.extend(
-            own_ends.filter(|end| !others.iter().any(|head| std::ptr::eq(*head, *end))).collect::<Vec<_>>(),
-        );
-    }
     let may_have_more = |other: &&Candidate<'_>| {
+        let is_unused_installation = other.is_unused() && other.data_id() != end.data_id();
         let is_same_history = std::ptr::eq(*other, end) || histories.continues(other, end);
-        other.provenance.is_some() || other.until > reaches || !is_same_history
+        !is_unused_installation && (other.provenance.is_some() || other.until > reaches || !is_same_history)
     };
-    let describe = |other: &Candidate<'_>| (other.describe(None), other.provenance.clone());
-    plan.later_data = others.into_iter().filter(may_have_more).map(describe).collect();
+    let describe = |other: &Candidate<'_>| {
+        (other.describe(None), other.provenance.clone().filter(|_| !other.contradicts(end)))
+    };
+    plan.later_data =
+        histories.heads_and_discarded().into_iter().filter(may_have_more).map(describe).collect();
     Ok(plan)
 }
 

@@ -10,7 +10,7 @@ use super::remedy::{REMEDY_HINT, Remedy};
 use crate::{
     histories::{Candidate, Histories},
     inventory::Inventory,
-    log_archive::format_time,
+    log_archive::{StoredTimeline, format_time},
     storage::StorageError,
 };
 
@@ -118,8 +118,17 @@ pub(super) fn other_backups_hint(source: &Inventory, file: &str) -> String {
 /// Fails if a directory without backups has other files. They may be backups that were renamed or have a newer format.
 pub(super) fn check_is_empty(source: &Inventory) -> Result<(), Refusal> {
     let location = &source.location;
+    // An archiver that is stopped before its first base backup leaves such a timeline.
+    let has_only_started = |StoredTimeline { timeline, manifest_problem, .. }: &StoredTimeline| {
+        manifest_problem.is_none()
+            && timeline.gap.is_none()
+            && timeline.base.is_none()
+            && timeline.file_count == 0
+    };
+    let is_archive_empty = !source.timelines.is_empty() && source.timelines.values().all(has_only_started);
     match source.listing.other_files.as_slice() {
         [] => Ok(()),
+        [only] if only == DIRECTORY && is_archive_empty => Ok(()),
         [only] if only == DIRECTORY => Err(Refusal(format!(
             "{location} contains a log archive, but no backup from which to replay it. Put a backup of the room back \
              there, or use another location"

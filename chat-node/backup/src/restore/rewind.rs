@@ -66,6 +66,9 @@ pub(super) fn check_own_directory(
 /// Fails if a room would start empty although its own backup directory has data.
 pub(super) fn check_empty_start(own: &Inventory, request: &Request) -> Result<(), Refusal> {
     let histories = Histories::new(own);
+    if histories.candidates.iter().all(Candidate::is_unused) {
+        return Ok(());
+    }
     require_confirmation(own, request, &histories.heads(), |result| restore_from_own_directory(own, result))
 }
 

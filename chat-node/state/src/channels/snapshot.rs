@@ -87,6 +87,20 @@ impl Snapshot {
         self.state.common.level
     }
 
+    /// See [`ChannelShard::expiry_time_ms`].
+    pub fn expiry_time_ms(&self) -> u64 {
+        self.state.common.expiry_time_ms()
+    }
+
+    /// Returns whether the shard has a conversation in its history, or a registered or archived channel.
+    pub fn has_user_data(&self) -> bool {
+        let has_history = match &self.history {
+            History::Legacy(legacy) => legacy.records().next().is_some(),
+            History::Summarized(summaries) => summaries.iter().next().is_some(),
+        };
+        has_history || !self.registrations.is_empty() || !self.archives.is_empty()
+    }
+
     pub fn version_vector(&self) -> VersionVector {
         self.state.common.version_vector()
     }

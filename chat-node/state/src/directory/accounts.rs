@@ -135,6 +135,10 @@ impl Account {
 }
 
 impl Accounts {
+    pub(super) fn has_self_registered(&self) -> bool {
+        self.accounts.values().any(|account| account.kind == AccountKind::Registered)
+    }
+
     /// Returns the case-folded name of the account that `user` is signed in to.
     pub(super) fn account_name_of(&self, user: UserId) -> Option<&str> {
         self.signed_in.get(&user).map(|signed_in| &*signed_in.account)

@@ -56,6 +56,16 @@ impl Snapshot {
         self.state.common.level
     }
 
+    /// See [`Directory::expiry_time_ms`].
+    pub fn expiry_time_ms(&self) -> u64 {
+        self.state.common.expiry_time_ms()
+    }
+
+    /// Returns whether the shard has a self-registered account or a server ban.
+    pub fn has_user_data(&self) -> bool {
+        self.accounts.has_self_registered() || !self.server_bans.is_empty()
+    }
+
     pub fn version_vector(&self) -> VersionVector {
         self.state.common.version_vector()
     }

@@ -24,7 +24,7 @@ const SETUPS: [(Release, Release, &str); 6] = [
 ];
 
 /// Restores `request` at `minute`, and starts a room that archives into the same directory.
-fn restore_room<'a>(
+pub(super) fn restore_room<'a>(
     destination: &'a Destination,
     request: &Request,
     label: &str,
@@ -38,7 +38,11 @@ fn restore_room<'a>(
 }
 
 /// Asserts that a restore stops. Returns its remedies, each with the changes that it restores, sorted by the changes.
-fn choices(destination: &Destination, request: &Request, parts: &[&str]) -> Vec<(Vec<i64>, Request)> {
+pub(super) fn choices(
+    destination: &Destination,
+    request: &Request,
+    parts: &[&str],
+) -> Vec<(Vec<i64>, Request)> {
     let message = assert_fails_with(destination.restore(request), parts);
     let mut choices: Vec<_> = remedies(&message)
         .into_iter()
@@ -281,10 +285,10 @@ fn a_log_that_went_back_within_its_lineage_competes_with_its_archive() {
         let destination = Destination::new();
         let mut room = Room::archiving(&destination, "a", release);
         room.archive_change(10);
-        let roll_back = room.snapshot_disks();
+        let snapshot = room.snapshot_disks();
         room.archive_change(11);
         room.archive_change(12);
-        roll_back(&mut room);
+        room.roll_back(snapshot);
         room.start_archiving(20);
         room.archive_change(30);
         let choices = choices(&destination, &latest(), &["2 histories compete"]);

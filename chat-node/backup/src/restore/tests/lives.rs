@@ -1,8 +1,9 @@
 //! A property test that builds the life of a backup directory, and compares every restore with a model.
 //!
 //! The model knows nothing about names, headers or version vectors. It remembers the set of changes in each file that
-//! was written, and derives from the files that still exist what can be recovered. `PROPTEST_RNG_SEED` selects
-//! the lives.
+//! was written, and derives from the files that still exist what can be recovered. A wrong deletion would change
+//! that expectation too, so retention is checked against what could be recovered before it ran.
+//! `PROPTEST_RNG_SEED` selects the lives.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -11,9 +12,9 @@ use proptest::prelude::*;
 
 use super::{
     remedies,
-    room::{Destination, Release, Restored, Room, at_minute, latest, minute_of, named},
+    room::{Destination, DiskSnapshot, Release, Restored, Room, at_minute, latest, minute_of, named},
 };
-use crate::restore::Request;
+use crate::{histories::Histories, name::BackupName, restore::Request};
 
 /// Minutes between two steps, which is more than the tolerated clock skew.
 const STEP_MINUTES: i64 = 3;
@@ -29,6 +30,10 @@ enum Step {
         keep: Option<usize>,
     },
     NodeRestart,
+    /// The store is dumped, or all disks get a snapshot.
+    Snapshot,
+    /// The store or all disks return to the last snapshot, without a restore.
+    RollBack,
     KeyChange,
     /// The cluster is lost, and the manifest is applied again. If the restore stops, the administrator follows a remedy.
     Disaster {
@@ -61,6 +66,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => Just(Step::ChatWithoutUpload),
         5 => prop::option::of(1..4_usize).prop_map(|keep| Step::Backup { keep }),
         2 => Just(Step::NodeRestart),
+        2 => Just(Step::Snapshot),
+        2 => Just(Step::RollBack),
         1 => Just(Step::KeyChange),
         5 => choice().prop_map(|remedy| Step::Disaster { remedy }),
         3 => (any::<bool>(), choice()).prop_map(|(is_by_name, choice)| Step::Rewind { is_by_name, choice }),
@@ -76,6 +83,39 @@ fn step() -> impl Strategy<Value = Step> {
             Just(Step::LoseArchive),
         ],
     ]
+}
+
+/// Returns a sequence of steps. Some sequences are inserted whole, because single steps would rarely produce them.
+fn steps(max_episodes: usize) -> impl Strategy<Value = Vec<Step>> {
+    let rotation =
+        || prop::collection::vec((1..3_usize).prop_map(|keep| Step::Backup { keep: Some(keep) }), 0..4);
+    let rollback = (any::<bool>(), rotation()).prop_map(|(is_changed, rotation)| {
+        let loss = [Step::Snapshot, Step::Chat, Step::Backup { keep: None }, Step::RollBack];
+        loss.into_iter().chain(is_changed.then_some(Step::Chat)).chain(rotation).collect()
+    });
+    let second_attempt =
+        (any::<bool>(), 0..100_usize, rotation()).prop_map(|(is_by_name, choice, rotation)| {
+            let retry = [Step::RemoveSelectionFromManifest, Step::Disaster { remedy: choice }];
+            [Step::Rewind { is_by_name, choice }].into_iter().chain(rotation).chain(retry).collect()
+        });
+    let episode = prop_oneof![20 => step().prop_map(|step| vec![step]), 1 => rollback, 1 => second_attempt];
+    prop::collection::vec(episode, 0..=max_episodes).prop_map(|episodes| episodes.concat())
+}
+
+/// Returns a sequence of steps in which no user changes anything.
+fn idle_steps() -> impl Strategy<Value = Vec<Step>> {
+    steps(4).prop_map(|mut steps| {
+        steps.retain(|step| {
+            !matches!(
+                step,
+                Step::Chat
+                    | Step::ChatWithoutUpload
+                    | Step::OutdatedManifest
+                    | Step::Drill { is_changed: true }
+            )
+        });
+        steps
+    })
 }
 
 /// Returns the steps that keep a room in one history, for which the files of release 0.5.0 have enough evidence.
@@ -102,15 +142,30 @@ struct Data {
     chosen_at: i64,
     /// The explicit restores that this data went through, each with its minute.
     rewinds: Vec<(Request, i64)>,
+    /// The minute at which this data was stored in a file.
+    saved_at: i64,
+    /// Whether that file shows that no user has changed the room. Files of release 0.5.0 cannot show it.
+    is_unused: bool,
 }
 
 impl Data {
     fn covers(&self, other: &Self) -> bool {
-        other.changes.iter().all(|change| self.changes.contains(change) || self.discarded.contains(change))
+        let is_later_installation =
+            self.changes.first() != other.changes.first() && self.saved_at > other.saved_at;
+        (other.is_unused && is_later_installation)
+            || other
+                .changes
+                .iter()
+                .all(|change| self.changes.contains(change) || self.discarded.contains(change))
     }
 
     fn supersedes(&self, other: &Self) -> bool {
-        self.covers(other) && (!other.covers(self) || self.chosen_at > other.chosen_at)
+        self.covers(other)
+            && (!other.covers(self) || (self.chosen_at, self.saved_at) > (other.chosen_at, other.saved_at))
+    }
+
+    fn has_user_changes_of(&self, other: &Self) -> bool {
+        other.user_changes().iter().all(|change| self.changes.contains(change))
     }
 
     fn user_changes(&self) -> Vec<i64> {
@@ -134,6 +189,7 @@ struct Running<'a> {
     room: Room<'a>,
     data: Data,
     timeline: Option<i64>,
+    snapshot: Option<(DiskSnapshot, Data)>,
 }
 
 struct Life<'a> {
@@ -184,7 +240,11 @@ impl<'a> Life<'a> {
             is_backup,
             timeline: running.timeline,
             is_beyond_manifest: false,
-            data: running.data.clone(),
+            data: Data {
+                saved_at: self.minute,
+                is_unused: self.release == Release::Current && running.data.user_changes().is_empty(),
+                ..running.data.clone()
+            },
         });
     }
 
@@ -221,8 +281,12 @@ impl<'a> Life<'a> {
     fn create_empty_room(&mut self) -> Running<'a> {
         let minute = self.tick();
         let room = Room::new(self.destination, &self.label(), self.release, minute);
-        let mut running =
-            Running { room, data: Data { changes: [-minute].into(), ..Data::default() }, timeline: None };
+        let mut running = Running {
+            room,
+            data: Data { changes: [-minute].into(), ..Data::default() },
+            timeline: None,
+            snapshot: None,
+        };
         self.start_saving(&mut running);
         running
     }
@@ -249,12 +313,16 @@ impl<'a> Life<'a> {
         (0..self.files.len()).find(|at| self.file_name(*at) == original).unwrap()
     }
 
-    /// Returns the recoverable data that no other recoverable data supersedes, without duplicates.
-    fn newest_data(&self) -> Vec<&Data> {
+    /// Returns the data that can be recovered from each backup, including renamed copies.
+    fn recoverable_data(&self) -> Vec<&Data> {
         let copies =
             (0..self.files.len()).filter(|at| self.files[*at].is_backup && self.copy_of(*at).exists());
-        let all: Vec<_> =
-            self.existing_backups().into_iter().chain(copies).map(|at| self.recoverable_from(at)).collect();
+        self.existing_backups().into_iter().chain(copies).map(|at| self.recoverable_from(at)).collect()
+    }
+
+    /// Returns the recoverable data that no other recoverable data supersedes, without duplicates.
+    fn newest_data(&self) -> Vec<&Data> {
+        let all = self.recoverable_data();
         let mut newest: Vec<&Data> = Vec::new();
         for data in all.iter().filter(|data| !all.iter().any(|other| other.supersedes(data))) {
             if newest.iter().all(|known| known.changes != data.changes) {
@@ -314,7 +382,7 @@ impl<'a> Life<'a> {
         if let (Some(name), Some(RestoreTime::Latest)) = (&request.backup, request.time) {
             assert!(self.recoverable_from(self.backup_named(name)).changes.is_subset(&data.changes));
         }
-        let lacks_changes = newest.iter().any(|other| !other.changes.is_subset(&data.changes));
+        let lacks_changes = self.recoverable_data().iter().any(|other| !data.has_user_changes_of(other));
         if self.has_lost_files {
             assert!(
                 !lacks_changes || !restored.left_behind.is_empty() || !plan.warnings.is_empty(),
@@ -408,9 +476,45 @@ impl<'a> Life<'a> {
         }
         self.has_unrecorded_restore |= self.release == Release::WithoutHeaders;
         let room = Room::from_restore(self.destination, &self.label(), self.release, restored, minute);
-        let mut running = Running { room, data, timeline: None };
+        let mut running = Running { room, data, timeline: None, snapshot: None };
         self.start_saving(&mut running);
         running
+    }
+
+    /// Applies retention after the backup `newest` of `current`. Checks that everything remains recoverable, and that
+    /// the backups from the room's own past are bounded.
+    fn apply_retention(&self, keep: usize, newest: &str, current: &Data) {
+        let before = self.recoverable_data();
+        self.destination.apply_retention(keep, newest);
+        let after = self.recoverable_data();
+        for data in before {
+            assert!(
+                after.iter().any(|kept| kept.has_user_changes_of(data)),
+                "the last copy was deleted: {data:?}"
+            );
+        }
+
+        let label = |file| BackupName::parse(file).unwrap().label;
+        let is_own_past = |at: &usize| {
+            label(self.file_name(*at)) == label(newest)
+                && current.has_user_changes_of(self.recoverable_from(*at))
+        };
+        let count = self.existing_backups().into_iter().filter(is_own_past).count();
+        // Base backups have a separate limit. Files of release 0.5.0 cannot show that a rewind has lost nothing.
+        let limit = if self.is_archived { 2 * keep } else { keep };
+        let is_in_doubt = self.has_lost_files || (self.has_old_files && !current.rewinds.is_empty());
+        assert!(count <= limit || is_in_doubt, "{count} backups remain with keep = {keep}");
+    }
+
+    /// Checks that the backup `newest` of `current` comes with a warning if the room lacks saved changes that no
+    /// administrator has discarded.
+    fn check_warning(&self, newest: &str, current: &Data) {
+        let is_lost = |other: &&Data| !current.covers(other) && !current.has_user_changes_of(other);
+        let competing = Histories::new(&self.destination.inventory()).competing_with_backup(newest);
+        assert!(
+            self.has_lost_files || !competing.is_empty() || !self.newest_data().iter().any(is_lost),
+            "no warning"
+        );
     }
 
     fn lose(&mut self, is_backup: bool, choice: usize) {
@@ -441,8 +545,17 @@ impl<'a> Life<'a> {
             Step::ChatWithoutUpload => self.change(&mut running),
             Step::Backup { keep } => {
                 let name = self.back_up(&running);
-                keep.inspect(|keep| self.destination.apply_retention(*keep, &name));
+                keep.inspect(|keep| self.apply_retention(*keep, &name, &running.data));
                 assert!(self.destination.path(&name).exists());
+                self.check_warning(&name, &running.data);
+            }
+            Step::Snapshot => running.snapshot = Some((running.room.snapshot_disks(), running.data.clone())),
+            Step::RollBack => {
+                if let Some((disks, data)) = running.snapshot.clone() {
+                    running.room.roll_back(disks);
+                    running.data = data;
+                    return self.run(running, Step::NodeRestart);
+                }
             }
             Step::NodeRestart => {
                 running.room.restart(self.tick());
@@ -504,12 +617,12 @@ proptest! {
     fn every_restore_follows_the_rule(
         is_archived in prop::bool::weighted(0.8),
         shares_label in any::<bool>(),
-        steps in prop::collection::vec(step(), 1..30),
+        steps in (idle_steps(), steps(24), idle_steps()),
     ) {
         let destination = Destination::new();
         let mut life = Life::new(&destination, Release::Current, is_archived, shares_label);
         let running = life.create_empty_room();
-        life.run_all(running, steps);
+        life.run_all(running, <[_; 3]>::from(steps).concat());
     }
 
     #[test]
@@ -517,7 +630,7 @@ proptest! {
         is_archived in prop::bool::weighted(0.8),
         shares_label in any::<bool>(),
         steps_before in prop::collection::vec(ordinary_step(), 1..12),
-        steps_after in prop::collection::vec(step(), 0..12),
+        steps_after in steps(10),
     ) {
         let destination = Destination::new();
         let mut life = Life::new(&destination, Release::WithoutHeaders, is_archived, shares_label);

@@ -1,10 +1,13 @@
 //! Tests of restores from backup directories that span days. They use the real state machine and real files, but a
 //! simulated clock, on which times are given in minutes after midnight.
 
+mod clocks;
 mod histories;
 mod lives;
+mod rollbacks;
 mod room;
 mod timelines;
+mod unused_rooms;
 
 use contract::log_archive::RestoreTime;
 

@@ -28,8 +28,10 @@ use jiff::{SignedDuration, Timestamp};
 use tempfile::TempDir;
 
 use crate::{
+    archive::RoomSnapshot,
     encryption::{self, Recipients},
     header::{self, FileHeader},
+    histories::NewestBackup,
     inventory::Inventory,
     log_archive::{
         BaseBackup, Cut, EntryBuffer, LogFile, LogFileName, Replay, Timeline, TimelineName, format_time,
@@ -135,15 +137,11 @@ impl Destination {
         let planned = planned.map_err(|error| error.to_string())?.ok_or("there is no backup")?;
         let key_file = self.0.path().join("keys");
         let stored = planned.open_backup().map_err(|error| error.to_string())?;
-        let mut bytes = Vec::new();
-        let read =
-            GzDecoder::new(encryption::decrypt(stored, Some(&key_file)).unwrap()).read_to_end(&mut bytes);
-        read.map_err(|error| {
+        let state = self.decode(stored).map_err(|error| {
             format!("{} is damaged: {error}{}", planned.location(), planned.fallback_hint())
         })?;
 
-        let mut replay =
-            Replay::new(Directory::restore(&bytes).unwrap(), Vec::new(), planned.target().map(time_to_ms));
+        let mut replay = Replay::new(state, Vec::new(), planned.target().map(time_to_ms));
         planned.replay(&mut replay, Some(&key_file), |_| Ok(())).map_err(|error| error.to_string())?;
         let state = replay.directory;
         let restored = Provenance {
@@ -170,10 +168,24 @@ impl Destination {
 
     pub(super) fn apply_retention(&self, keep: usize, newest: &str) {
         let retention = Retention { keep: keep.try_into().unwrap(), keep_for: None };
-        self.inventory()
-            .delete_expired(&*self.storage(), retention, &BackupName::parse(newest).unwrap())
-            .unwrap();
+        let lineage_ends = &[self.decode(fs::File::open(self.path(newest)).unwrap()).unwrap().lineage_ends()];
+        let newest = NewestBackup { name: &BackupName::parse(newest).unwrap(), lineage_ends };
+        self.inventory().delete_expired(&*self.storage(), retention, newest).unwrap();
     }
+
+    fn decode(&self, backup: impl Read) -> std::io::Result<Directory> {
+        let mut bytes = Vec::new();
+        GzDecoder::new(encryption::decrypt(backup, Some(&self.0.path().join("keys"))).unwrap())
+            .read_to_end(&mut bytes)?;
+        Ok(Directory::restore(&bytes).unwrap())
+    }
+}
+
+/// A copy of all disks of a room, or a dump of its store.
+#[derive(Clone)]
+pub(super) struct DiskSnapshot {
+    state: Directory,
+    producer: ProducerStamp,
 }
 
 pub(super) struct Room<'a> {
@@ -295,15 +307,15 @@ impl<'a> Room<'a> {
         self.register_node(minute);
     }
 
-    /// Returns a function that takes the room back to its current state without a new lineage, as if all of its disks
-    /// had returned to a snapshot.
-    pub(super) fn snapshot_disks(&self) -> impl FnOnce(&mut Self) + use<'a> {
-        let (state, producer) = (self.state.clone(), self.producer);
-        move |room| {
-            room.buffer = EntryBuffer::new(Cut::of_replica(&state, &[]));
-            room.state = state;
-            room.producer = producer;
-        }
+    pub(super) fn snapshot_disks(&self) -> DiskSnapshot {
+        DiskSnapshot { state: self.state.clone(), producer: self.producer }
+    }
+
+    /// Takes the room back to a snapshot. The log stays in its lineage until [`Self::restart`] is called.
+    pub(super) fn roll_back(&mut self, DiskSnapshot { state, producer }: DiskSnapshot) {
+        self.buffer = EntryBuffer::new(Cut::of_replica(&state, &[]));
+        self.state = state;
+        self.producer = producer;
     }
 
     fn provenance(&self) -> Option<Provenance> {
@@ -337,12 +349,9 @@ impl<'a> Room<'a> {
             ..BackupName::new(at(minute), Some(self.label.clone()))
         };
         let name = name.with_data_id(Some(&self.state.data_id().unwrap().to_string())).to_string();
-        let header = FileHeader {
-            name: name.clone(),
-            cut: Cut::of_replica(&self.state, &[]),
-            provenance: self.provenance(),
-            is_archived: self.timeline.is_some(),
-        };
+        let room = RoomSnapshot { directory: self.state.snapshot(), channels: Vec::new() };
+        let header =
+            FileHeader { name: name.clone(), ..FileHeader::of_snapshot(&room, self.timeline.is_some()) };
         let header = (self.release == Release::Current).then_some(&header);
         let storage = self.destination.storage();
         let mut file = storage.create(&name).unwrap();
@@ -379,6 +388,7 @@ impl<'a> Room<'a> {
             cut: batch.through.clone(),
             provenance: self.provenance(),
             is_archived: true,
+            ..FileHeader::default()
         });
         if self.release == Release::WithoutHeaders {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

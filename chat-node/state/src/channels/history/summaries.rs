@@ -176,7 +176,7 @@ impl Summaries {
         lanes.map(move |lane| conversation.in_lane(lane))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (ConversationKey, Cow<'_, Summary>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ConversationKey, Cow<'_, Summary>)> {
         self.unpacked().chain(self.packed.iter().map(|(key, summary)| (key, Cow::Owned(summary))))
     }
 

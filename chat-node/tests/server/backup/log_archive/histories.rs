@@ -19,10 +19,10 @@ use crate::{
 };
 
 /// A request that a message suggests, such as `{backup: NAME, time: latest}`.
-struct Remedy(String);
+pub(super) struct Remedy(String);
 
 impl Remedy {
-    fn all_in(message: &str) -> Vec<Self> {
+    pub(super) fn all_in(message: &str) -> Vec<Self> {
         message
             .split('{')
             .skip(1)
@@ -41,7 +41,7 @@ impl Remedy {
         command
     }
 
-    fn restored_history(&self, directory: &Path) -> Vec<String> {
+    pub(super) fn restored_history(&self, directory: &Path) -> Vec<String> {
         let target = RestoreTarget::new();
         run_command(&mut self.command(&target, directory)).expect("the remedy works");
         lounge_history(&target.start(), "auditor")
@@ -218,4 +218,56 @@ fn a_dry_run_verifies_an_encrypted_archive_and_writes_nothing() {
     let log_file = file_names(&timeline).pop().unwrap();
     fs::write(timeline.join(&log_file), "damaged").unwrap();
     assert!(run_command(&mut dry_run(backups.path())).unwrap_err().contains(&log_file));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_second_attempt_reports_what_a_mistaken_restore_discarded() {
+    let (original, backups) = (Node::temporary_with(&local_config()), temp_dir());
+    let archiver = start_archiver(&original, backups.path(), "original");
+    let old_backup = backups.path().join(&file_names(backups.path())[0]);
+    say(&mut join_lounge(&original, "ann"), "archived");
+    archiver.stop();
+
+    let mistake = RestoreTarget::new();
+    run_command(&mut mistake.command(old_backup)).expect("restored");
+    start_archiver(&mistake.start(), backups.path(), "mistake").stop();
+
+    let target = RestoreTarget::new();
+    for command in [
+        &mut list_command(&backups),
+        target.command(&backups).arg("--dry-run"),
+        target.command(&backups).arg("--time=latest"),
+    ] {
+        let printed = run_command(command).expect("no decision is needed");
+        assert!(
+            printed.contains("lacks 1 change of the history original-") && !printed.contains("everything"),
+            "{printed}"
+        );
+        assert_eq!(Remedy::all_in(&printed)[0].restored_history(backups.path()), ["archived"]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_earlier_installation_stops_an_optional_restore_only_if_it_was_used() {
+    for is_first_used in [false, true] {
+        let backups = temp_dir();
+        for (label, is_used) in [("first", is_first_used), ("second", true)] {
+            let node = Node::temporary_with(&local_config());
+            let mut ann = join_lounge(&node, "ann");
+            if is_used {
+                say(&mut ann, label);
+            }
+            start_archiver(&node, backups.path(), label).stop();
+        }
+        let target = RestoreTarget::new();
+        match run_command(target.command(&backups).arg("--optional")) {
+            Ok(printed) => {
+                assert!(!is_first_used, "{printed}");
+                assert_eq!(lounge_history(&target.start(), "auditor"), ["second"]);
+            }
+            Err(error) => assert!(is_first_used && error.contains("2 histories compete"), "{error}"),
+        }
+    }
 }

@@ -5,7 +5,8 @@
 //! nothing is deleted.
 //!
 //! A message that is sent during the scan claims its files first, which protects them. See
-//! `chat-node/session/src/commands/file_links.rs`.
+//! `chat-node/session/src/commands/file_links.rs`. A file is also retained if the log has lost its latest claim. See
+//! `claims.rs`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -26,6 +27,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use super::claims::{LostClaims, find_lost_claim};
 use crate::{admin::shared_state::SharedState, backup::route::wait_until_caught_up};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -101,6 +103,7 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
     // A file that cannot be deleted must not hold up the others.
     let mut result = Ok(());
     let mut deleted_count = 0;
+    let mut lost_claims = LostClaims::default();
     let scanned_at = Instant::now();
     for batch in unused.chunks(BATCH_FILES) {
         if shared_state.config.borrow().files.as_ref() != Some(config) {
@@ -110,7 +113,16 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
             return result
                 .and(Err("the cleanup ran out of time, and will continue in a few minutes".to_owned()));
         }
-        let batch = mark_deleted(shared_state, batch).await?;
+        let lookups = batch.iter().map(|file| find_lost_claim(shared_state, &storage, config, file.id));
+        let mut deletable = Vec::new();
+        for (file, lost_claim) in batch.iter().zip(join_all(lookups).await) {
+            match lost_claim {
+                Ok(None) => deletable.push(*file),
+                Ok(Some(claimed_ms)) => lost_claims.add(claimed_ms),
+                Err(error) => result = Err(error),
+            }
+        }
+        let batch = mark_deleted(shared_state, &deletable).await?;
         let mut deleted = Vec::new();
         for (file, outcome) in
             batch.iter().zip(join_all(batch.iter().map(|file| storage.delete(*file))).await)
@@ -125,8 +137,10 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
             commit(shared_state, FileCommand::Remove { files: deleted }).await?;
         }
     }
-    tracing::info!(count = deleted_count, "deleted unused files");
-    result
+    if deleted_count > 0 {
+        tracing::info!(count = deleted_count, "deleted unused files");
+    }
+    result.and(lost_claims.ensure_empty())
 }
 
 /// Returns the room's own files that were last uploaded or claimed before the given time and are not in use.

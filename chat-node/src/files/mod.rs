@@ -8,10 +8,12 @@
 //! - `authentication.rs` finds the uploader's account, and `slots.rs` limits concurrent transfers.
 //! - `file_name.rs`, `media_type.rs` and `range.rs` interpret the request headers.
 //! - `monitor.rs` opens and checks the storage, and `cleanup.rs` deletes unused files.
+//! - `claims.rs` protects the files whose messages the log has lost.
 //!
 //! A file's ID grants access to the file, so it must never be logged.
 
 mod authentication;
+pub(crate) mod claims;
 pub(crate) mod cleanup;
 mod download;
 mod error;
@@ -35,7 +37,7 @@ use contract::files::{Files, FilesStatus};
 use tokio::sync::Notify;
 
 pub(crate) use self::authentication::Authenticator;
-use self::{slots::Slots, storage::Storage};
+use self::{claims::ClaimQueue, slots::Slots, storage::Storage};
 use crate::memory::budget::MemoryBudget;
 
 /// Maximum number of concurrent uploads of one account on this node.
@@ -46,6 +48,7 @@ type RequestCounts = BTreeMap<(&'static str, &'static str), u64>;
 
 /// The node's state for file uploads and downloads.
 pub(crate) struct FileService {
+    pub(crate) claim_queue: Arc<ClaimQueue>,
     authenticator: Authenticator,
     upload_slots: Slots<AccountNumber>,
     download_slots: Slots<IpAddr>,
@@ -67,6 +70,7 @@ struct ServiceState {
 impl FileService {
     pub(crate) fn new(authenticator: Authenticator, budget: &MemoryBudget) -> Self {
         Self {
+            claim_queue: Arc::default(),
             authenticator,
             upload_slots: Slots::new(budget.max_uploads, MAX_UPLOADS_PER_ACCOUNT),
             download_slots: Slots::new(budget.max_downloads, budget.max_downloads / 2),

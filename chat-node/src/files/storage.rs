@@ -3,6 +3,8 @@
 //! A file consists of the parts `ID/0`, `ID/1` and so on, and of `ID/info.json`, which is written last. S3 multipart
 //! uploads are not used: each upload would need a 5 MiB buffer, and a crash would leave orphaned parts that do not
 //! appear in object listings.
+//!
+//! Once a file is shared, `ID/claim-OWNER` has the time of its latest claim. See `claims.rs`.
 
 use std::{collections::BTreeMap, fs, io, ops::Range, path::PathBuf, time::Duration};
 
@@ -11,7 +13,7 @@ use chat_backup::storage::{
     s3_client,
     s3_error::{self, Action},
 };
-use chat_state::command::FileId;
+use chat_state::command::{FileId, FileOwner};
 use contract::backup::S3_SCHEME;
 use futures::{
     StreamExt, TryStreamExt,
@@ -110,6 +112,23 @@ impl Storage {
         info.map(Some).ok_or_else(|| format!("{INFO_OBJECT} is damaged, or was written by a newer version"))
     }
 
+    /// Records the time at which the room `owner` last claimed a file, in Unix milliseconds.
+    pub(super) async fn write_claim(&self, file: FileId, owner: FileOwner, at_ms: u64) -> Result<(), String> {
+        self.write(&self.claim_path(file, owner), at_ms.to_string().into_bytes()).await
+    }
+
+    /// Returns the time from [`Self::write_claim`], or `None` if there is no record.
+    pub(super) async fn read_claim(&self, file: FileId, owner: FileOwner) -> Result<Option<u64>, String> {
+        let Some(bytes) = self.read_object(&self.claim_path(file, owner)).await? else { return Ok(None) };
+        serde_json::from_slice(&bytes).map(Some).map_err(|_| {
+            format!(
+                "an object named claim-{owner} in {} is damaged, so its file is retained. Delete each object of \
+                 that name that does not contain a number",
+                self.location.describe()
+            )
+        })
+    }
+
     /// Streams a range of a file's content.
     pub(super) fn read(&self, file: FileId, range: Range<u64>) -> BoxStream<'_, Result<Bytes, String>> {
         let Range { start, end } = range;
@@ -176,6 +195,10 @@ impl Storage {
 
     fn object_path(&self, file: FileId, object: &str) -> Path {
         self.prefix.clone().join(file.to_string()).join(object)
+    }
+
+    fn claim_path(&self, file: FileId, owner: FileOwner) -> Path {
+        self.object_path(file, &format!("claim-{owner}"))
     }
 
     async fn write(&self, path: &Path, bytes: Vec<u8>) -> Result<(), String> {

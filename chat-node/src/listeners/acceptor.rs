@@ -92,6 +92,7 @@ impl Acceptor {
         }
         // These tasks share an S3 connection pool with the request handlers, so they run on the same runtime.
         runtime.spawn(files::monitor::run(Arc::clone(shared_state)));
+        runtime.spawn(files::claims::run(Arc::clone(shared_state)));
         runtime.spawn(files::cleanup::run(Arc::clone(shared_state)));
         let thread = std::thread::Builder::new().name("acceptor".to_owned()).spawn(move || {
             // An error means that the sender was dropped, which is the signal to stop.

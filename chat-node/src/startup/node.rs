@@ -325,6 +325,7 @@ impl Node {
                 worker_count: u16::try_from(config.workers).expect("the configuration rules limit it"),
                 job_runner: (index == 0).then(|| job_runner(config, nonce, &shared_state, notices)),
                 archive_feed: (index == 0).then(|| Arc::clone(&shared_state.archive_feed)),
+                claim_queue: (index == 0).then(|| Arc::clone(&shared_state.files.claim_queue)),
                 password_hasher: password_hasher.clone(),
                 token_verifier: token_verifier.clone(),
                 log: Arc::clone(&log),

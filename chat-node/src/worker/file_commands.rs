@@ -4,6 +4,8 @@ use chat_session::{FileCommandResult, Worker};
 use chat_state::command::FileCommand;
 use tokio::sync::oneshot;
 
+use crate::files::claims::ClaimQueue;
+
 /// A change to the file list that a worker should propose.
 #[derive(Debug)]
 pub(crate) struct FileRequest {
@@ -22,8 +24,12 @@ impl PendingFileRequests {
         self.0.push(request);
     }
 
-    pub(super) fn send_results(&mut self, core: &mut Worker) {
+    /// Completes the requests that have a result, and passes the claims of this node's clients to `claim_queue`.
+    pub(super) fn send_results(&mut self, core: &mut Worker, claim_queue: Option<&ClaimQueue>) {
         for (command, result) in core.take_file_results() {
+            if let (FileCommand::Claim { files }, Ok(()), Some(queue)) = (&command, &result, claim_queue) {
+                queue.push(files);
+            }
             for request in self.0.extract_if(.., |pending| pending.command == command) {
                 // The request may have timed out.
                 let _ = request.reply.send(result.clone());

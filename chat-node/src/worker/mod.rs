@@ -53,6 +53,7 @@ use mio::{Events, Poll, Token};
 
 use crate::{
     accounts::identity_provider::TokenVerifier,
+    files::claims::ClaimQueue,
     log_archive::feed::ArchiveFeed,
     worker::{
         file_commands::PendingFileRequests,
@@ -136,6 +137,8 @@ pub(crate) struct WorkerSetup {
     pub(crate) job_runner: Option<JobRunner>,
     /// Receives each applied entry for the log archiver. `None` for all workers except the first.
     pub(crate) archive_feed: Option<Arc<ArchiveFeed>>,
+    /// Receives the files that this node's clients share. `None` for all workers except the first.
+    pub(crate) claim_queue: Option<Arc<ClaimQueue>>,
     pub(crate) password_hasher: PasswordHasher,
     pub(crate) token_verifier: TokenVerifier,
     /// Called once, when this worker has applied all entries that were in the log at startup.
@@ -326,7 +329,7 @@ impl WorkerThread {
         }
         self.submit_requests()?;
         self.hook_posts.send_results(&mut self.core);
-        self.file_requests.send_results(&mut self.core);
+        self.file_requests.send_results(&mut self.core, self.setup.claim_queue.as_deref());
         self.write_all(now);
         // After the writes, only slow clients still have buffered output.
         if is_tick_due && self.core.memory_pressure() != MemoryPressure::Low {

@@ -10,6 +10,7 @@ mod memory;
 mod object_store;
 mod quotas;
 mod requests;
+mod rollbacks;
 mod s3_settings;
 
 use std::{

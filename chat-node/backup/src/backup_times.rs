@@ -22,14 +22,16 @@ impl Inventory {
         let own = backup.header.as_ref()?;
         let own_date = backup.name.taken_at;
         let data_id = backup.name.data_id();
-        let backups = self.backups.iter().filter_map(|other| {
-            let header = other.header.as_ref()?;
-            let is_further = header.cut.is_ahead_of(&own.cut) && other.name.taken_at < own_date;
-            (is_further && other.name.data_id() == data_id).then_some((other.name.taken_at, header.log_time))
-        });
+        let backups =
+            self.backups.iter().take_while(|other| other.name.taken_at < own_date).filter_map(|other| {
+                let header = other.header.as_ref()?;
+                let is_further = header.cut.is_ahead_of(&own.cut);
+                (is_further && other.name.data_id() == data_id)
+                    .then_some((other.name.taken_at, header.log_time))
+            });
         let timelines = self.timelines.values().filter_map(|stored| {
             let timeline = &stored.timeline;
-            let is_further = timeline.end.is_ahead_of(&own.cut) && timeline.until < own_date;
+            let is_further = timeline.until < own_date && timeline.end.is_ahead_of(&own.cut);
             (is_further && Some(timeline.data_id) == data_id)
                 .then_some((timeline.until, Some(timeline.until)))
         });

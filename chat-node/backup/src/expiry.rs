@@ -1,8 +1,8 @@
 //! Deletes expired backups and their part of the log archive, except for the last copy of any change.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
-use contract::{backup::MAX_LISTED_HISTORIES, log_archive::RestoreTime};
+use contract::backup::MAX_LISTED_HISTORIES;
 
 use crate::{
     histories::{Candidate, Histories, NewestBackup},
@@ -13,58 +13,15 @@ use crate::{
     storage::{BackupStorage, StorageError},
 };
 
-/// The expired files that were kept, because they may have the last copy of some changes. It is displayed as a message
-/// that says how to restore or remove them.
-#[derive(Debug)]
-pub struct LastCopies {
-    /// The path or URL of the backup directory.
-    location: String,
-    /// The paths in that directory, newest first. Each element names a backup, a timeline, or both.
-    paths: Vec<String>,
-    /// File name of the newest backup among them.
-    newest_backup: Option<String>,
-}
-
-impl LastCopies {
-    fn new(location: &str, kept: &[&Candidate<'_>]) -> Self {
-        let paths_of = |candidate: &&Candidate<'_>| {
-            let backup = candidate.backup.map(|backup| backup.file.clone());
-            let timeline = candidate.timeline().map(|timeline| timeline.name.directory() + "*");
-            Vec::from_iter(backup.into_iter().chain(timeline)).join(" and ")
-        };
-        Self {
-            location: location.to_owned(),
-            paths: kept.iter().map(paths_of).collect(),
-            newest_backup: kept.iter().find_map(|candidate| Some(candidate.backup?.file.clone())),
-        }
-    }
-}
-
-impl fmt::Display for LastCopies {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (listed, omitted) = self.paths.split_at(self.paths.len().min(MAX_LISTED_HISTORIES));
-        write!(f, "{}", listed.join(", "))?;
-        if !omitted.is_empty() {
-            write!(f, " (and {} more)", omitted.len())?;
-        }
-        f.write_str(" may have the last copy of changes that the room lost in a rollback or a rewind. ")?;
-        if let Some(backup) = &self.newest_backup {
-            let remedy = Remedy::new(Some(backup), Some(RestoreTime::Latest));
-            write!(f, "To read them, restore another room with {remedy}. ")?;
-        }
-        write!(f, "If you do not need the changes, delete those files from {}", self.location)
-    }
-}
-
 impl Inventory {
     /// Deletes the backups that have expired when the backup `newest` is taken, and then the parts of the log archive
-    /// that only those backups needed. Returns the expired files that were kept, if any.
+    /// that only those backups needed. Returns a message if expired files were kept.
     pub fn delete_expired(
         &mut self,
         storage: &dyn BackupStorage,
         retention: Retention,
         newest: NewestBackup<'_>,
-    ) -> Result<Option<LastCopies>, StorageError> {
+    ) -> Result<Option<String>, StorageError> {
         let base_backups = self
             .timelines
             .values()
@@ -88,7 +45,7 @@ impl Inventory {
             backups.chain(orphans).filter(|old| !histories.has_later_copy(old, newest)).collect();
         let kept_files: BTreeSet<_> = kept.iter().filter_map(|old| Some(&old.backup?.file)).collect();
         let kept_timelines = kept.iter().filter_map(|old| Some(old.timeline()?.name.clone())).collect();
-        let last_copies = (!kept.is_empty()).then(|| LastCopies::new(&self.location, &kept));
+        let message = (!kept.is_empty()).then(|| self.describe_last_copies(&kept));
         expired.retain(|name| !kept_files.contains(&name.to_string()));
 
         for name in expired {
@@ -98,6 +55,31 @@ impl Inventory {
             self.backups.retain(|backup| backup.file != file);
         }
         self.delete_unneeded_log(storage, label, &kept_timelines)?;
-        Ok(last_copies)
+        Ok(message)
+    }
+
+    /// Lists the expired files that were kept, and says how to restore or remove them.
+    fn describe_last_copies(&self, kept: &[&Candidate<'_>]) -> String {
+        let paths_of = |candidate: &&Candidate<'_>| {
+            let backup = candidate.backup.map(|backup| backup.file.clone());
+            // A room may still be archiving into a timeline that has no successor.
+            let timeline = candidate.timeline().filter(|timeline| self.is_replaced(timeline));
+            let timeline = timeline.map(|timeline| timeline.name.directory() + "*");
+            Vec::from_iter(backup.into_iter().chain(timeline)).join(" and ")
+        };
+        let (listed, omitted) = kept.split_at(kept.len().min(MAX_LISTED_HISTORIES));
+        let mut message = Vec::from_iter(listed.iter().map(paths_of)).join(", ");
+        if !omitted.is_empty() {
+            message += &format!(" (and {} more)", omitted.len());
+        }
+        message += " may have the last copy of changes that the room lost in a rollback or a rewind. ";
+        if kept.iter().filter_map(|candidate| candidate.backup).any(|backup| backup.is_unreadable) {
+            message += "Allow the backup command to read the files (s3:GetObject in S3), so that it can check them. ";
+        } else if let Some(restorable) = kept.iter().find(|candidate| candidate.backup.is_some()) {
+            // The time `latest` could select the current history, whose version vector may have dropped the lost lineage.
+            let (_, remedy) = Remedy::exact_end(self, restorable);
+            message += &format!("To read the changes, restore another room with {remedy}. ");
+        }
+        message + &format!("If you do not need the changes, delete those files from {}", self.location)
     }
 }

@@ -85,10 +85,12 @@ impl FileHeader {
     /// Reads the header of a stored file. Returns `None` if the file has none, is damaged, or may not be read. A
     /// restore that needs the file reports such problems.
     pub(crate) fn read(storage: &dyn BackupStorage, file: &str) -> Result<Option<Self>, StorageError> {
-        let start = match storage.read_start(file, MAX_HEADER_BYTES) {
-            Err(error) if error.is_transient => return Err(error),
-            read => read.ok().flatten().unwrap_or_default(),
-        };
+        Self::try_read(storage, file).or_else(|error| if error.is_transient { Err(error) } else { Ok(None) })
+    }
+
+    /// Like [`Self::read`], but fails if the file may not be read.
+    pub(crate) fn try_read(storage: &dyn BackupStorage, file: &str) -> Result<Option<Self>, StorageError> {
+        let start = storage.read_start(file, MAX_HEADER_BYTES)?.unwrap_or_default();
         let gzip_comment = || Some(GzDecoder::new(start.as_slice()).header()?.comment()?.to_vec());
         Ok(encryption::find_header(&start).or_else(gzip_comment).and_then(|bytes| Self::decode(&bytes)))
     }

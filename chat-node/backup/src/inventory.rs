@@ -50,12 +50,20 @@ pub struct StoredBackup {
     pub(crate) bytes: u64,
     /// `None` if the backup is from before release 0.6.0, or if its header cannot be read.
     pub(crate) header: Option<FileHeader>,
+    /// Whether the storage refused to read the file, for example because a permission is missing.
+    pub(crate) is_unreadable: bool,
 }
 
 impl StoredBackup {
     fn load(storage: &dyn BackupStorage, file: &str, bytes: u64) -> Result<Option<Self>, StorageError> {
-        let header = if bytes == 0 { None } else { FileHeader::read(storage, file)? };
-        Ok(Self::identify(file, bytes, header))
+        let header = if bytes == 0 { Ok(None) } else { FileHeader::try_read(storage, file) };
+        match header {
+            Ok(header) => Ok(Self::identify(file, bytes, header)),
+            Err(error) if error.is_transient => Err(error),
+            Err(_) => {
+                Ok(Self::identify(file, bytes, None).map(|backup| Self { is_unreadable: true, ..backup }))
+            }
+        }
     }
 
     /// Identifies a file by its header, or else by its name. Returns `None` if neither is that of a backup.
@@ -63,7 +71,14 @@ impl StoredBackup {
         let name = header.as_ref().and_then(|header| BackupName::parse(&header.name));
         let header = header.filter(|_| name.is_some());
         let name = name.or_else(|| BackupName::parse_original(file));
-        name.map(|name| Self { file: file.to_owned(), taken_at: name.taken_at, name, bytes, header })
+        name.map(|name| Self {
+            file: file.to_owned(),
+            taken_at: name.taken_at,
+            name,
+            bytes,
+            header,
+            is_unreadable: false,
+        })
     }
 
     pub(crate) fn is_copy(&self) -> bool {

@@ -137,7 +137,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     })?;
     let not_deleted = match delete_expired(NewestBackup { name: &name, lineage_ends: &lineage_ends }) {
         Err(error) => Some(error.to_string()),
-        Ok(Some(last_copies)) => Some(last_copies.to_string()),
+        Ok(Some(last_copies)) => Some(last_copies),
         Ok(None) => folder.keeps_deleted_files().then(|| VERSIONED_BUCKET_WARNING.to_owned()),
     };
     // Ignore listing errors, because write-only credentials are enough to store a backup.

@@ -67,8 +67,8 @@ fn format_other_backup(other: &ListedBackup) -> String {
 pub(crate) fn format_competing_history(history: &History) -> String {
     format!(
         "this location also has the history {history}, so a restore may stop and ask which one to use. If the room has \
-         lost data, restore that history to get it back. If a restored copy of the room writes here, give the copy \
-         another location"
+         lost data, restore that history into another room to read it. If a restored copy of the room writes here, \
+         give the copy another location"
     )
 }
 

@@ -125,11 +125,9 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
             let mut text =
                 format!("restored {location}, a backup of the room {:?}, into {log}", backup.manifest.room);
             if let Some(time) = backup.source.plan.reaches.filter(|_| backup.source.needs_replay()) {
-                let time = format_time(time);
-                // The times have one format, so they sort as text.
-                let lacks_earlier_data = backup.left_behind.iter().any(|history| history.until <= time);
-                let content = if lacks_earlier_data { "the restored history" } else { "everything" };
-                text += &format!("\nthe room contains {content} up to {time}");
+                let is_as_requested = backup.left_behind.is_empty() || backup.source.target().is_some();
+                let content = if is_as_requested { "everything" } else { "one of several histories," };
+                text += &format!("\nthe room contains {content} up to {}", format_time(time));
             }
             if arguments.without_history {
                 text += &format!(

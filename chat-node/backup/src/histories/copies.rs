@@ -6,8 +6,13 @@ use std::collections::BTreeMap;
 
 use chat_state::ids::{Lineage, Position};
 
-use super::{Candidate, Histories};
-use crate::{inventory::StoredBackup, log_archive::Cut, name::BackupName, provenance::Provenance};
+use super::{Candidate, Histories, lineage_time};
+use crate::{
+    inventory::StoredBackup,
+    log_archive::{Cut, Timeline},
+    name::BackupName,
+    provenance::Provenance,
+};
 
 /// The backup that is being taken while retention runs.
 #[derive(Clone, Copy)]
@@ -15,7 +20,7 @@ pub struct NewestBackup<'a> {
     pub name: &'a BackupName,
     /// For each shard of the backup, all lineages with the position of their last event. Empty until the backup is stored.
     ///
-    /// Unlike a version vector, this record never drops a lineage, and exists at every feature level.
+    /// Unlike a version vector, this record has no size limit, and exists at every feature level.
     pub lineage_ends: &'a [BTreeMap<Lineage, Position>],
 }
 
@@ -26,6 +31,13 @@ impl NewestBackup<'_> {
         self.lineage_ends.len() == cut.0.len()
             && shards.all(|(ends, shard)| ends.get(&shard.lineage).is_some_and(|end| shard.position <= *end))
     }
+
+    /// Returns whether the room's log is known to have stayed in one lineage from `old` until `later`.
+    fn has_one_lineage_between(&self, old: &StoredBackup, later: &StoredBackup) -> bool {
+        let mut start_times = self.lineage_ends.iter().flat_map(BTreeMap::keys).copied().map(lineage_time);
+        !self.lineage_ends.is_empty()
+            && !start_times.any(|start| old.taken_at < start && start <= later.taken_at)
+    }
 }
 
 impl Histories<'_> {
@@ -34,23 +46,27 @@ impl Histories<'_> {
     /// That backup must itself contain the changes of `old`, except for those in a timeline that both have in common.
     /// If a file of `old` records no cut, only names and times can be compared.
     pub(crate) fn has_later_copy(&self, old: &Candidate<'_>, newest: NewestBackup<'_>) -> bool {
-        let header = old.backup.and_then(|backup| backup.header.as_ref());
         let timeline = old.timeline().filter(|timeline| !timeline.end.0.is_empty());
         let may_be_incomplete = old.backup.is_some_and(|backup| backup.name.is_incomplete);
         self.candidates.iter().any(|later| {
-            let copy = later.backup();
-            let is_eligible = copy.name.label_and_data_id().0 == newest.name.label_and_data_id().0
-                && old.backup.is_none_or(|backup| backup.name < copy.name)
-                && (may_be_incomplete || !copy.name.is_incomplete)
-                && !copy.is_copy();
-            let has_backup = || {
-                header.is_none_or(|header| contains(copy, &header.cut, header.provenance.as_ref(), newest))
+            let later_backup = later.backup();
+            let is_renamed = later_backup.is_copy();
+            let is_eligible = later_backup.name.label_and_data_id().0 == newest.name.label_and_data_id().0
+                && old.backup.is_none_or(|backup| backup.name < later_backup.name)
+                && (may_be_incomplete || !later_backup.name.is_incomplete)
+                && !is_renamed;
+            let contains_backup = |backup: &StoredBackup| match &backup.header {
+                Some(header) => contains(later_backup, &header.cut, header.provenance.as_ref(), newest),
+                None => !backup.is_unreadable || newest.has_one_lineage_between(backup, later_backup),
             };
-            let has_timeline = || {
+            let contains_timeline = |timeline: &Timeline| {
                 later.has_same_timeline(old)
-                    || timeline.is_none_or(|log| contains(copy, &log.end, log.provenance.as_ref(), newest))
+                    || contains(later_backup, &timeline.end, timeline.provenance.as_ref(), newest)
             };
-            is_eligible && self.continues(later, old) && has_backup() && has_timeline()
+            is_eligible
+                && self.continues(later, old)
+                && old.backup.is_none_or(contains_backup)
+                && timeline.is_none_or(contains_timeline)
         })
     }
 }

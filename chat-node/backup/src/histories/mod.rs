@@ -38,6 +38,8 @@ pub struct Histories<'a> {
     first_times: BTreeMap<&'a str, Timestamp>,
     /// The timelines that were archived at the same time as another log with the same label.
     overlapping: BTreeSet<&'a TimelineName>,
+    /// The data IDs for which some candidate may have data from users.
+    used_data_ids: BTreeSet<Option<&'a str>>,
 }
 
 #[derive(Clone, Copy)]
@@ -93,7 +95,17 @@ impl<'a> Histories<'a> {
             *time = first.time.min(*time);
         }
         let overlapping = unversioned::find_overlapping(inventory);
-        Self { candidates, orphans, first_files, first_times, overlapping }
+        let used_data_ids = candidates
+            .iter()
+            .filter(|found| !found.is_unused())
+            .map(|found| found.label()?.data_id())
+            .collect();
+        Self { candidates, orphans, first_files, first_times, overlapping, used_data_ids }
+    }
+
+    /// Returns whether no candidate with the data ID of `candidate` has data from users.
+    pub(crate) fn is_unused_installation(&self, candidate: &Candidate<'_>) -> bool {
+        !self.used_data_ids.contains(&candidate.label().and_then(Label::data_id)) && candidate.is_unused()
     }
 
     /// Returns whether `newer` contains all changes of `older`, or was explicitly chosen over them. A later
@@ -101,7 +113,12 @@ impl<'a> Histories<'a> {
     pub(crate) fn covers(&self, newer: &Candidate<'_>, older: &Candidate<'_>) -> bool {
         match (&newer.provenance, &older.provenance) {
             _ if newer.contradicts(older) => false,
-            _ if older.is_unused() && newer.data_id() != older.data_id() && newer.until > older.until => true,
+            _ if self.is_unused_installation(older)
+                && newer.data_id() != older.data_id()
+                && newer.until > older.until =>
+            {
+                true
+            }
             (Some(newer), Some(older)) => newer.contains_or_discards(older),
             _ if has_discarded_unversioned(newer, older) => true,
             _ if has_discarded_unversioned(older, newer) => false,

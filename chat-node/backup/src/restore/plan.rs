@@ -75,7 +75,7 @@ pub struct Plan {
     /// The changes that the result must contain, according to the files' headers.
     pub expected: Option<Provenance>,
     /// The histories that may have data which the result lacks.
-    later_data: Vec<(History, Option<Provenance>)>,
+    other_histories: Vec<(History, Option<Provenance>)>,
     /// The data that this restore decides against. `None` unless the request is an explicit choice.
     discards: Option<Discarded>,
 }
@@ -191,14 +191,15 @@ fn plan_selection(
     }
 
     let may_have_more = |other: &&Candidate<'_>| {
-        let is_unused_installation = other.is_unused() && other.data_id() != end.data_id();
+        let is_unused_installation =
+            histories.is_unused_installation(other) && other.data_id() != end.data_id();
         let is_same_history = std::ptr::eq(*other, end) || histories.continues(other, end);
         !is_unused_installation && (other.provenance.is_some() || other.until > reaches || !is_same_history)
     };
     let describe = |other: &Candidate<'_>| {
         (other.describe(None), other.provenance.clone().filter(|_| !other.contradicts(end)))
     };
-    plan.later_data =
+    plan.other_histories =
         histories.heads_and_discarded().into_iter().filter(may_have_more).map(describe).collect();
     Ok(plan)
 }
@@ -296,7 +297,7 @@ impl Plan {
             warnings: Vec::new(),
             others: Vec::new(),
             expected: None,
-            later_data: Vec::new(),
+            other_histories: Vec::new(),
             discards: None,
         }
     }
@@ -314,7 +315,7 @@ impl Plan {
                 provenance.as_ref().zip(restored).and_then(|(own, other)| own.count_missing_from(other));
             (changes != Some(0)).then(|| History { changes, ..history.clone() })
         };
-        self.later_data.iter().filter_map(compare).take(MAX_LISTED_HISTORIES).collect()
+        self.other_histories.iter().filter_map(compare).take(MAX_LISTED_HISTORIES).collect()
     }
 
     /// Adds this restore, which starts `lineage`, to the restores that the data has gone through before.

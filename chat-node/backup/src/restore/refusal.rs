@@ -119,13 +119,14 @@ pub(super) fn other_backups_hint(source: &Inventory, file: &str) -> String {
 pub(super) fn check_is_empty(source: &Inventory) -> Result<(), Refusal> {
     let location = &source.location;
     // An archiver that is stopped before its first base backup leaves such a timeline.
-    let has_only_started = |StoredTimeline { timeline, manifest_problem, .. }: &StoredTimeline| {
+    let is_empty_first_timeline = |StoredTimeline { timeline, manifest_problem, .. }: &StoredTimeline| {
         manifest_problem.is_none()
             && timeline.gap.is_none()
             && timeline.base.is_none()
             && timeline.file_count == 0
     };
-    let is_archive_empty = !source.timelines.is_empty() && source.timelines.values().all(has_only_started);
+    let is_archive_empty =
+        !source.timelines.is_empty() && source.timelines.values().all(is_empty_first_timeline);
     match source.listing.other_files.as_slice() {
         [] => Ok(()),
         [only] if only == DIRECTORY && is_archive_empty => Ok(()),

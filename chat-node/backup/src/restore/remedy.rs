@@ -38,7 +38,7 @@ impl Remedy {
     }
 
     /// Returns the last time that `candidate` itself can restore, and the request for that time.
-    pub(super) fn exact_end(inventory: &Inventory, candidate: &Candidate<'_>) -> (Timestamp, Self) {
+    pub(crate) fn exact_end(inventory: &Inventory, candidate: &Candidate<'_>) -> (Timestamp, Self) {
         let backup = candidate.backup();
         match candidate.timeline().and_then(|timeline| inventory.range_from(backup, timeline)) {
             Some(range) => (range.until, Self::at(backup, range.until)),

@@ -149,9 +149,12 @@ struct Data {
 }
 
 impl Data {
+    fn created_at(&self) -> i64 {
+        -self.changes.first().unwrap()
+    }
+
     fn covers(&self, other: &Self) -> bool {
-        let is_later_installation =
-            self.changes.first() != other.changes.first() && self.saved_at > other.saved_at;
+        let is_later_installation = self.created_at() != other.created_at() && self.saved_at > other.saved_at;
         (other.is_unused && is_later_installation)
             || other
                 .changes
@@ -321,12 +324,16 @@ impl<'a> Life<'a> {
     }
 
     /// Returns the recoverable data that no other recoverable data supersedes, without duplicates.
-    fn newest_data(&self) -> Vec<&Data> {
-        let all = self.recoverable_data();
-        let mut newest: Vec<&Data> = Vec::new();
+    fn newest_data(&self) -> Vec<Data> {
+        let mut all: Vec<_> = self.recoverable_data().into_iter().cloned().collect();
+        let used: BTreeSet<_> = all.iter().filter(|data| !data.is_unused).map(Data::created_at).collect();
+        for data in &mut all {
+            data.is_unused = !used.contains(&data.created_at());
+        }
+        let mut newest: Vec<Data> = Vec::new();
         for data in all.iter().filter(|data| !all.iter().any(|other| other.supersedes(data))) {
             if newest.iter().all(|known| known.changes != data.changes) {
-                newest.push(data);
+                newest.push(data.clone());
             }
         }
         newest
@@ -509,7 +516,7 @@ impl<'a> Life<'a> {
     /// Checks that the backup `newest` of `current` comes with a warning if the room lacks saved changes that no
     /// administrator has discarded.
     fn check_warning(&self, newest: &str, current: &Data) {
-        let is_lost = |other: &&Data| !current.covers(other) && !current.has_user_changes_of(other);
+        let is_lost = |other: &Data| !current.covers(other) && !current.has_user_changes_of(other);
         let competing = Histories::new(&self.destination.inventory()).competing_with_backup(newest);
         assert!(
             self.has_lost_files || !competing.is_empty() || !self.newest_data().iter().any(is_lost),

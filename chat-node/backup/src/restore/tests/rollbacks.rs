@@ -1,11 +1,12 @@
 //! Retention and restores after a room has lost saved changes, through a rollback or a mistaken rewind.
 
-use std::fs;
+use std::{fs, os::unix::fs::symlink};
 
 use contract::log_archive::RestoreTime;
 
 use super::{
     histories::{choices, restore_room},
+    remedies,
     room::{Destination, Release, Room, latest, named},
 };
 use crate::histories::Histories;
@@ -51,12 +52,29 @@ fn any_number_of_restarts_expires_all_backups_except_the_last_copy() {
             room.restart(minute);
             room.change(minute);
             if restart % restarts_per_backup == 0 {
-                destination.apply_retention(1, &room.back_up(minute));
+                let message = destination.apply_retention(1, &room.back_up(minute)).unwrap();
+                assert_eq!(destination.changes(&remedies(&message)[0]).unwrap(), [10, 20]);
             }
         }
         assert_eq!(destination.changes(&named(&last_copy, None)).unwrap(), [10, 20]);
         assert_eq!(destination.inventory().listed_backups().len(), 2);
     }
+}
+
+#[test]
+fn an_unreadable_backup_is_kept_only_if_a_rollback_may_have_followed_it() {
+    let destination = Destination::new();
+    let (room, last_copy) = rolled_back_room(&destination);
+    for file in [&last_copy, &room.back_up(40)] {
+        // Unlike missing permissions, a loop of links also stops root from reading a file.
+        fs::remove_file(destination.path(file)).unwrap();
+        symlink(file, destination.path(file)).unwrap();
+    }
+    let newest = room.back_up(50);
+    let message = destination.apply_retention(1, &newest).unwrap();
+    assert!(message.starts_with(&last_copy) && message.contains("s3:GetObject"), "{message}");
+    let remaining = destination.inventory().listed_backups().into_iter().map(|backup| backup.name);
+    assert_eq!(Vec::from_iter(remaining), [last_copy, newest]);
 }
 
 #[test]

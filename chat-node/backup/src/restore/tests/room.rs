@@ -166,11 +166,11 @@ impl Destination {
         ranges.iter().map(|range| format!("{}-{}", &range.from[11..16], &range.until[11..16])).collect()
     }
 
-    pub(super) fn apply_retention(&self, keep: usize, newest: &str) {
+    pub(super) fn apply_retention(&self, keep: usize, newest: &str) -> Option<String> {
         let retention = Retention { keep: keep.try_into().unwrap(), keep_for: None };
         let lineage_ends = &[self.decode(fs::File::open(self.path(newest)).unwrap()).unwrap().lineage_ends()];
         let newest = NewestBackup { name: &BackupName::parse(newest).unwrap(), lineage_ends };
-        self.inventory().delete_expired(&*self.storage(), retention, newest).unwrap();
+        self.inventory().delete_expired(&*self.storage(), retention, newest).unwrap()
     }
 
     fn decode(&self, backup: impl Read) -> std::io::Result<Directory> {

@@ -14,7 +14,7 @@ use futures::{FutureExt, StreamExt, future::BoxFuture, future::Shared};
 use k8s_openapi::{
     api::{
         batch::v1::Job,
-        core::v1::{Pod, ServiceAccount},
+        core::v1::{ConfigMap, Pod, ServiceAccount},
         rbac::v1::RoleBinding,
     },
     jiff::Timestamp,
@@ -186,7 +186,7 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
 }
 
 enum StartError {
-    /// The API server rejected one of the experiment's objects. Contains the message to show in the status.
+    /// One of the experiment's objects cannot be created. Contains the message to show in the status.
     Rejected(String),
     Other(Error),
 }
@@ -264,6 +264,7 @@ impl NamespacedClient<'_> {
     }
 
     async fn start(&self, experiment: &ChatExperiment, context: &Context) -> Result<(), StartError> {
+        self.check_results_name(&experiment.name_any()).await?;
         self.apply::<ServiceAccount>(&objects::service_account(experiment)).await?;
         let binding = objects::role_binding(experiment, &context.runner.role, context.has_cluster_role);
         self.apply::<RoleBinding>(&binding).await?;
@@ -274,6 +275,22 @@ impl NamespacedClient<'_> {
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
             Err(error) => Err(to_start_error("Job", &job.name_any(), error)),
         }
+    }
+
+    /// Fails if an unrelated ConfigMap has the name of the experiment's results. The experiment would become its owner.
+    async fn check_results_name(&self, experiment: &str) -> Result<(), StartError> {
+        let name = names::experiment_results(experiment);
+        let found = self.api::<ConfigMap>().get_metadata_opt(&name).await;
+        let found = found.map_err(|source| StartError::Other(Error::read("ConfigMap", &name, source)))?;
+        if found.is_some_and(|found| {
+            found.labels().get(names::EXPERIMENT_LABEL).map(String::as_str) != Some(experiment)
+        }) {
+            return Err(StartError::Rejected(format!(
+                "ConfigMap {name} exists and does not belong to this ChatExperiment: delete that object, or give the \
+                 ChatExperiment a different name"
+            )));
+        }
+        Ok(())
     }
 
     async fn apply<K>(&self, object: &K) -> Result<(), StartError>

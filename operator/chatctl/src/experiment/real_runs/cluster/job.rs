@@ -112,7 +112,7 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
     let outcome = in_cluster.run(resource).await;
     let leftover_room = in_cluster.state().current_room.take();
     if let Some(room) = leftover_room {
-        room::delete_room(&in_cluster.client, namespace, &room).await?;
+        room::delete_room(&in_cluster.client, namespace, &room, &in_cluster.job_owner_ref).await?;
     }
     let phase = match &outcome {
         Ok(message) => Phase::Complete(message.clone()),

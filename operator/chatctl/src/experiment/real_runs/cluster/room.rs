@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use api::{
-    Autoscaling, ChatRoom, ChatRoomSpec, Mode, Retain,
+    Autoscaling, ChatRoom, ChatRoomSpec, Mode, Retain, Stateless, Store,
     condition_types::{self, find},
     names,
 };
@@ -37,7 +37,7 @@ use k8s_openapi::{
 };
 use kube::{
     Api, Client, ResourceExt,
-    api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
+    api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions},
 };
 use serde_json::{Value, json};
 use tokio::{net::lookup_host, time::sleep};
@@ -72,6 +72,8 @@ pub(crate) struct ClusterRoom {
     client: Client,
     namespace: String,
     name: String,
+    /// The experiment's Job, which owns the ChatRoom.
+    owner: OwnerReference,
     address: SocketAddr,
     nodes: Vec<Node>,
     /// Time at which the room and its pods were last fetched successfully.
@@ -98,8 +100,10 @@ fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &Owne
     // All clients connect from one pod. The per-address limit must not reject them, even when they reconnect
     // to a full node.
     spec.node.max_connections_per_address = config::MAX_CONNECTIONS;
-    if let Mode::Stateful(stateful) = &mut spec.mode {
-        stateful.storage.retain = Retain::Delete;
+    match &mut spec.mode {
+        Mode::Stateful(stateful) => stateful.storage.retain = Retain::Delete,
+        Mode::Stateless(Stateless { store: Store::Managed(store), .. }) => store.retain = Retain::Delete,
+        Mode::Stateless(_) => {}
     }
     if arm.has_kill_faults {
         enable_crash_endpoint(&mut spec);
@@ -170,6 +174,7 @@ impl ClusterRoom {
             client: client.clone(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
+            owner: owner.clone(),
             address,
             nodes: Vec::new(),
             last_observed: Instant::now(),
@@ -446,7 +451,7 @@ impl Room for ClusterRoom {
     }
 
     async fn shut_down(self) -> Result<()> {
-        delete_room(&self.client, &self.namespace, &self.name).await?;
+        delete_room(&self.client, &self.namespace, &self.name, &self.owner).await?;
         let deadline = Deadline::after(TERMINATION_TIMEOUT);
         while !self.pods().await?.is_empty() {
             deadline.check(&format!("the pods of the deleted room {} are gone", self.name))?;
@@ -456,10 +461,23 @@ impl Room for ClusterRoom {
     }
 }
 
-/// Deletes a ChatRoom. Succeeds if the ChatRoom does not exist.
-pub(crate) async fn delete_room(client: &Client, namespace: &str, name: &str) -> Result<()> {
+/// Deletes the ChatRoom `name` if it exists and belongs to `owner`. A user's room may have the same name.
+pub(crate) async fn delete_room(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    owner: &OwnerReference,
+) -> Result<()> {
     let rooms = Api::<ChatRoom>::namespaced(client.clone(), namespace);
-    match rooms.delete(name, &DeleteParams::background()).await {
+    let found = rooms.get_metadata_opt(name).await.map_err(simplify_kube_error);
+    let Some(room) = found.with_context(|| format!("cannot read the ChatRoom {name}"))? else {
+        return Ok(());
+    };
+    if !room.metadata.owner_references.iter().flatten().any(|found| found.uid == owner.uid) {
+        return Ok(());
+    }
+    let same_uid = Preconditions { uid: room.metadata.uid, resource_version: None };
+    match rooms.delete(name, &DeleteParams::background().preconditions(same_uid)).await {
         Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
         Err(error) => {

@@ -5,10 +5,7 @@ use contract::{config::NodeConfig, duration::Span, ports, status::UnsafeRecovery
 use jiff::SignedDuration;
 use k8s_openapi::{
     api::core::v1::{PodTemplateSpec, ResourceRequirements},
-    apimachinery::pkg::{
-        api::resource::Quantity,
-        apis::meta::v1::{OwnerReference, Time},
-    },
+    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
 };
 use workloads::backup::pod::PodSettings;
 
@@ -255,9 +252,8 @@ pub struct Stateful {
     /// ID of the Raft member chosen to bootstrap the cluster, or `None` if the status does not record one
     /// yet.
     pub bootstrap_member: Option<String>,
-    /// Creation time of the ChatRoom. PVCs older than this are left over from an earlier room of the same
-    /// name.
-    pub created_at: Option<Time>,
+    /// UID of the ChatRoom.
+    pub room_uid: String,
     /// An administrator's request to force recovery from a single Raft member, if any. It is read from an
     /// annotation.
     pub unsafe_recovery: Option<UnsafeRecoveryRequest>,

@@ -57,6 +57,15 @@ pub const DATA_LOST: &str = "DataLost";
 /// Condition type that is set while a reduction of the backup retention waits for its grace period.
 /// Meanwhile, more backups are kept than the spec requests.
 pub const RETENTION_HELD: &str = "RetentionHeld";
+/// Condition type that lists the PVCs that may contain an earlier room's data, and are not deleted with this room.
+pub const VOLUMES_KEPT: &str = "VolumesKept";
+/// The reason of the `VolumesKept` condition.
+pub const EARLIER_VOLUMES: &str = "EarlierVolumes";
+/// Condition type that is set if an earlier room with the same name has left data in an external store, and this room
+/// does not use that data.
+pub const EARLIER_DATA_UNUSED: &str = "EarlierDataUnused";
+/// The reason of the `EarlierDataUnused` condition.
+pub const NEW_IDENTITY: &str = "NewIdentity";
 /// Condition type that reports whether the chat nodes can reach the database that stores the room's log. Only
 /// stateless rooms have this condition.
 pub const STORE_REACHABLE: &str = "StoreReachable";
@@ -143,6 +152,7 @@ pub const NODE_REMOVED: &str = "Removed";
 pub const BOOTSTRAPPING: &str = "Founding";
 pub const VOLUMES_LOST: &str = "VolumesLost";
 pub const VOLUMES_MIXED: &str = "VolumesMixed";
+pub const LOG_DIVERGED: &str = "LogDiverged";
 pub const MAJORITY_LOST: &str = "MajorityLost";
 pub const UNSAFE_RECOVERY: &str = "Rescuing";
 pub const NODE_REFUSES: &str = "NodeRefuses";

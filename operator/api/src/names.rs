@@ -196,6 +196,9 @@ pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// provisioned.
 pub const SELECTED_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 
+/// Annotation that Kubernetes sets on a PVC if it has chosen the volume, as opposed to the PVC's author.
+pub const BOUND_BY_CONTROLLER_ANNOTATION: &str = "pv.kubernetes.io/bound-by-controller";
+
 /// Taint that marks a Kubernetes node as shut down and not expected to return. It is set by an administrator
 /// or by host management tools.
 pub const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
@@ -389,6 +392,12 @@ pub fn experiment_labels(experiment: &str) -> BTreeMap<String, String> {
 
 pub fn config_map(room: &str) -> String {
     format!("{room}-config")
+}
+
+/// Returns the name of the ConfigMap that lists the identities under which rooms of this name have used an external
+/// store.
+pub fn identity_list(room: &str) -> String {
+    format!("{room}-identities")
 }
 
 pub fn service_account(room: &str) -> String {

@@ -154,7 +154,7 @@ pub struct ChatRoomStatus {
     /// These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
     /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
     /// CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
-    /// FileCleanupBlocked and DataLost.
+    /// VolumesKept, EarlierDataUnused, FileCleanupBlocked and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

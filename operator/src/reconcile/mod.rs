@@ -44,11 +44,11 @@ use crate::{
     nodes::NodeView,
     room::Room,
 };
-use apply::apply;
+use apply::{apply, apply_step};
 use managed_rooms::ManagedRooms;
 use metrics::Metrics;
 use observe::{Caches, FileClaim, Observed, OtherOperator, find_other_operator, observe};
-use plan::{StatefulView, config_reload, plan, storage, upgrade};
+use plan::{StatefulView, claim_ownership, config_reload, plan, storage, upgrade};
 use report::{
     fallback_status, report, room_events,
     status::{ReconcileResult, next_status_change_at, status},
@@ -208,9 +208,17 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let mut failure = None;
     let mut has_failed_writes = false;
     let status = match validated {
-        Err(errors) => status_after(ReconcileResult::Invalid(&errors)),
+        Err(errors) => {
+            if let Some(step) = claim_ownership::release_step(chat_room, &observed, stateful_view) {
+                let (outcome, error) =
+                    apply_step(client, caches, &metrics.writes, chat_room, &observed, step).await;
+                failure = error;
+                events::publish(client, chat_room, room_events::for_outcome(&outcome)).await;
+            }
+            status_after(ReconcileResult::Invalid(&errors))
+        }
         Ok(room) => {
-            let plan = plan(&room, &observed, stateful_view, now);
+            let plan = plan(chat_room, &room, &observed, stateful_view, now);
             if plan.may_create_claims() && is_deleted(client, chat_room).await? {
                 return Ok(Action::await_change());
             }

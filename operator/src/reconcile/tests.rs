@@ -92,6 +92,82 @@ async fn name_conflict_blocks_only_dependent_objects() {
     }
 }
 
+/// Creates a PVC that an earlier room called `room` has left, and returns its key.
+fn create_retained_claim(server: &ApiServer, name: &str, room: &str) -> String {
+    let key = format!("persistentvolumeclaims/{name}");
+    let claim = json!({"metadata": {
+        "name": name, "namespace": "default", "labels": {"chatroom.dev/room": room},
+        "creationTimestamp": "2026-01-01T00:00:00Z",
+    }});
+    server.store().objects.insert(key.clone(), claim);
+    server.edit_room(|room| room["metadata"]["creationTimestamp"] = "2026-02-01T00:00:00Z".into());
+    key
+}
+
+#[tokio::test]
+async fn room_does_not_start_on_the_claim_of_an_unrelated_room() {
+    let of_experiment = json!({"chatroom.dev/experiment": "trial"});
+    for (mode, labels, claim, earlier_room, workload) in [
+        (stateless(), &json!({}), "data-lounge-store-0", "lounge-store", STORE),
+        (stateless(), &of_experiment, "data-lounge-store-0", "lounge", STORE),
+        (stateful(), &of_experiment, "data-lounge-1", "lounge", NODES),
+    ] {
+        let server = server_with_backup(&mode);
+        server.edit_room(|room| room["metadata"]["labels"] = labels.clone());
+        let key = create_retained_claim(&server, claim, earlier_room);
+        server.reconcile().await.unwrap();
+        let stalled = format_condition(&server.status(), STALLED);
+        assert!(stalled.starts_with("True NameTaken") && stalled.contains(claim), "{stalled}");
+        assert_eq!(server.get(workload), None);
+
+        server.store().objects.remove(&key);
+        server.reconcile().await.unwrap();
+        assert!(server.get(workload).is_some());
+    }
+}
+
+#[tokio::test]
+async fn room_with_an_invalid_spec_releases_claims() {
+    let server = ApiServer::with_room(&room(json!({"mode": stateless(), "node": {"drainDeadline": "9h"}})));
+    let key = create_retained_claim(&server, "data-lounge-0", "lounge");
+    let owner = json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "name": "lounge", "uid": "room-uid"});
+    server.edit(&key, |claim| claim["metadata"]["ownerReferences"] = json!([owner]));
+    server.reconcile().await.unwrap();
+    assert_eq!(server.status().summary, "InvalidSpec");
+    assert_eq!(server.get(&key).unwrap()["metadata"]["ownerReferences"], json!([]));
+}
+
+#[tokio::test]
+async fn recreated_room_reports_the_identity_of_the_data_in_its_external_store() {
+    for kind in ["postgres", "jetstream", "valkey"] {
+        let store = json!({kind: {"urlFrom": {"secretKeyRef": {"name": "database", "key": "url"}}}});
+        let server = ApiServer::with_room(&room(json!({"mode": {"stateless": {"store": store}}})));
+        let warning = async || {
+            server.reconcile().await.unwrap();
+            format_condition(&server.status(), "EarlierDataUnused")
+        };
+        let serve_as = |uid: &str| {
+            server.store().objects.retain(|_, object| object["metadata"]["ownerReferences"].is_null());
+            server.edit_room(|room| {
+                room["metadata"]["uid"] = uid.into();
+                room["metadata"]["creationTimestamp"] = json!(Timestamp::now());
+                room["status"]["data"] = json!({"identity": uid});
+            });
+        };
+        serve_as("first-uid");
+        assert_eq!([warning().await, warning().await], ["", ""]);
+        serve_as("second-uid");
+        assert!(warning().await.contains("under the identity first-uid"));
+        serve_as("third-uid");
+        let text = warning().await;
+        assert!(text.contains("first-uid (") && text.contains("second-uid ("), "{text}");
+        assert!(text.contains("chatroom.dev/identity=third-uid"), "{text}");
+        server
+            .edit_room(|room| room["metadata"]["annotations"]["chatroom.dev/identity"] = "third-uid".into());
+        assert_eq!(warning().await, "");
+    }
+}
+
 #[tokio::test]
 async fn failed_write_blocks_only_dependent_objects() {
     let secrets = [

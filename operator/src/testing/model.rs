@@ -32,7 +32,8 @@ use crate::{
         apply::{Outcome, Rejection},
         observe::{Observed, adoption, data_record},
         plan::{
-            CertificateWrite, Plan, StatefulView, Step, Target, difference, object_key, plan, zone_spread,
+            CertificateWrite, Plan, StatefulView, Step, Target, claim_ownership, difference, object_key,
+            plan, zone_spread,
         },
         report::{
             status::{ReconcileResult, status},
@@ -205,9 +206,13 @@ impl Model {
         let view = StatefulView::from_room(&chat_room, &observed, now);
         let status_after = |result| status(&chat_room, &observed, view.as_ref(), result, now);
         let fresh = match validate(&chat_room, &observed, &self.defaults) {
-            Err(errors) => status_after(ReconcileResult::Invalid(&errors)),
+            Err(errors) => {
+                let step = claim_ownership::release_step(&chat_room, &observed, view.as_ref());
+                writes.step = self.apply(Plan { step, ..Plan::default() }).step_taken;
+                status_after(ReconcileResult::Invalid(&errors))
+            }
             Ok(room) => {
-                let plan = plan(&room, &observed, view.as_ref(), now);
+                let plan = plan(&chat_room, &room, &observed, view.as_ref(), now);
                 let outcome = self.apply(plan);
                 writes.objects.clone_from(&outcome.written);
                 writes.step.clone_from(&outcome.step_taken);
@@ -273,6 +278,7 @@ impl Model {
             step,
             claim_annotations,
             data_record_update,
+            identity_list,
             config_refreshes,
             relocations,
             hibernation_notices,
@@ -300,6 +306,7 @@ impl Model {
         }
         self.delete_network_policies(&delete_network_policies);
         self.apply_objects(objects, data_record_update.map(|(_, record)| record), &mut outcome);
+        apply_object(identity_list, &mut self.observed.identity_list, &mut self.versions, &mut outcome);
         self.apply_backup(backup, &mut outcome);
         if let Some(replicas) = default_replicas {
             self.room.spec.replicas = Some(replicas);
@@ -313,7 +320,8 @@ impl Model {
 
     /// Returns the PVC with the given UID. Panics if it does not exist.
     fn claim_mut(&mut self, uid: &str) -> &mut PersistentVolumeClaim {
-        let mut claims = self.observed.claims.iter_mut().chain(&mut self.observed.store_claim);
+        let Observed { claims, store_claim, other_claims, .. } = &mut self.observed;
+        let mut claims = claims.iter_mut().chain(store_claim).chain(other_claims);
         let claim = claims.find(|claim| claim.uid().as_deref() == Some(uid));
         Arc::make_mut(claim.expect("the claim was seen"))
     }

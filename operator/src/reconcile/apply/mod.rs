@@ -113,20 +113,12 @@ pub async fn apply(
         step,
         claim_annotations,
         data_record_update,
+        identity_list,
         config_refreshes,
         relocations,
         hibernation_notices,
     } = plan;
-    let mut writer = Writer {
-        client,
-        caches,
-        write_counter,
-        chat_room,
-        namespace: &room.namespace,
-        conflicting_objects: &observed.conflicting_objects,
-        outcome: Outcome::default(),
-        error: None,
-    };
+    let mut writer = Writer::new(client, caches, write_counter, chat_room, observed);
     let changes = ObjectChanges {
         create_missing_secret,
         adopt_secret,
@@ -151,12 +143,27 @@ pub async fn apply(
         let metadata = serde_json::json!({"annotations": {names::DATA_RECORD_ANNOTATION: record}});
         writer.patch_metadata::<ConfigMap>("ConfigMap", config_map, metadata).await;
     }
+    writer.write(ObjectPurpose::Maintenance, identity_list, observed.identity_list.as_deref(), None).await;
     for refresh in &config_refreshes {
         let metadata =
             serde_json::json!({"annotations": {names::REFRESHED_ANNOTATION: refresh.at.to_string()}});
         writer.patch_metadata::<Pod>("Pod", &refresh.pod, metadata).await;
     }
     writer.move_clients(&relocations).await;
+    (writer.outcome, writer.error)
+}
+
+/// Executes a single step for a room that has no plan, because its spec is invalid. Returns the same as [`apply`].
+pub async fn apply_step(
+    client: &Client,
+    caches: &Caches,
+    write_counter: &WriteCounter,
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    step: Step,
+) -> (Outcome, Option<Error>) {
+    let mut writer = Writer::new(client, caches, write_counter, chat_room, observed);
+    writer.execute_step(step).await;
     (writer.outcome, writer.error)
 }
 
@@ -211,7 +218,26 @@ struct Writer<'a> {
     error: Option<Error>,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
+    fn new(
+        client: &'a Client,
+        caches: &'a Caches,
+        write_counter: &'a WriteCounter,
+        chat_room: &'a ChatRoom,
+        observed: &'a Observed,
+    ) -> Self {
+        Self {
+            client,
+            caches,
+            write_counter,
+            chat_room,
+            namespace: &observed.namespace,
+            conflicting_objects: &observed.conflicting_objects,
+            outcome: Outcome::default(),
+            error: None,
+        }
+    }
+
     fn api<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(&self) -> Api<K> {
         Api::namespaced(self.client.clone(), self.namespace)
     }

@@ -9,18 +9,20 @@
 //! - For the pods of backup and restore Jobs, and of a log archiver that is not healthy.
 //! - For the PVC that stores the room's files.
 //!
-//! [`cluster_view`], [`data_record`] and [`restore`] derive facts from the observation that several later stages need.
-//! They perform no I/O.
+//! [`claims`], [`cluster_view`], [`data_record`], [`identity_list`] and [`restore`] derive facts from the observation
+//! that several later stages need. They perform no I/O.
 
 pub(crate) mod adoption;
 mod archiver;
 mod autoscalers;
 mod backup;
 mod caches;
+pub mod claims;
 pub mod cluster_view;
 pub mod creation_errors;
 pub mod data_record;
 mod file_claim;
+pub mod identity_list;
 mod kubernetes_nodes;
 mod mutations;
 mod other_operator;
@@ -34,7 +36,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use api::{ChatRoom, Mode, ScalingDecision, Stateless, Store, names};
 use k8s_openapi::{
     api::{
-        core::v1::{PersistentVolumeClaim, Pod},
+        core::v1::{ConfigMap, PersistentVolumeClaim, Pod},
         discovery::v1::EndpointSlice,
     },
     apimachinery::pkg::apis::meta::v1::OwnerReference,
@@ -51,6 +53,7 @@ use crate::{
     kubernetes::error::Error,
     nodes::{NodeView, log_archive},
 };
+use claims::RoomClaims;
 use packed::Packed;
 use zones::NodeZones;
 
@@ -81,6 +84,10 @@ pub struct Observed {
     pub claims: Vec<Arc<PersistentVolumeClaim>>,
     /// PersistentVolumeClaim of the room's operator-managed database, if any.
     pub store_claim: Option<Arc<PersistentVolumeClaim>>,
+    /// PVCs that have the room's label but do not store its log, such as those of an earlier room of the other mode.
+    pub other_claims: Vec<Arc<PersistentVolumeClaim>>,
+    /// The ConfigMap with the [`identity_list`], if the room uses an external store.
+    pub identity_list: Option<Arc<ConfigMap>>,
     /// State of the PVC in `spec.files.volume`, if that field is set.
     pub file_claim: Option<FileClaim>,
     /// The locations of the volumes of unschedulable pods, keyed by PVC name.
@@ -204,14 +211,13 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         }
     };
     let backups = backup::observe(&mut lookup, caches).await?;
+    let needs_identity_list = identity_list::describe_store(room).is_some();
+    let identity_list =
+        lookup.get_optional(&caches.config_maps, &names::identity_list(&name), needs_identity_list).await?;
+    let RoomClaims { nodes: claims, store: store_claim, others: other_claims } =
+        lookup.find_claims(caches, &objects);
     let ObjectLookup { conflicting_objects, mut terminating, .. } = lookup;
     let namespace = room.namespace().unwrap_or_default();
-    let mut claims = caches.claims.list_for_room(&namespace, &name);
-    let store_claim = adoption::find_store_claim(room, &objects, &claims, &mut terminating);
-    // A PVC that an administrator created for the store may be missing the store's label.
-    claims.retain(|claim| {
-        !names::belongs_to_store(claim.as_ref()) && claim.name_any() != names::store_pvc(&name)
-    });
     let identity = adoption::inherited_identity(room, &objects, store_claim.as_deref());
     let pods = caches.pods.list_for_room(&namespace, &name).into_iter();
     let (pods, earlier) =
@@ -254,6 +260,8 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         store_pods,
         claims,
         store_claim,
+        other_claims,
+        identity_list,
         file_claim: file_claim::read(client, room).await?,
         volume_locations,
         zones,
@@ -286,6 +294,18 @@ struct ObjectLookup<'a> {
 }
 
 impl ObjectLookup<'_> {
+    /// Returns the PVCs with the room's label. Records a name conflict if the room would mount an unrelated room's PVC.
+    fn find_claims(&mut self, caches: &Caches, objects: &Objects) -> RoomClaims {
+        let namespace = self.room.namespace().unwrap_or_default();
+        let labelled = caches.claims.list_for_room(&namespace, &self.room.name_any());
+        let found = RoomClaims::classify(self.room, objects, &labelled, &mut self.terminating);
+        let conflict =
+            claims::find_conflict(self.room, objects, &found, |name| caches.claims.get(&namespace, name));
+        self.conflicting_objects
+            .extend(conflict.map(|name| format!("PersistentVolumeClaim {namespace}/{name}")));
+        found
+    }
+
     /// Looks up the objects of the room's operator-managed database, and adds them to `found`.
     async fn add_store_objects(
         &mut self,

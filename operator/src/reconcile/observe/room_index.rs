@@ -73,6 +73,11 @@ where
     pub fn list_for_room(&self, namespace: &str, room: &str) -> Vec<Arc<K>> {
         self.0.list_for_room(namespace, room).iter().map(|object| Arc::new(object.unpack())).collect()
     }
+
+    /// Returns the cached object called `name`, whichever room it belongs to.
+    pub fn get(&self, namespace: &str, name: &str) -> Option<K> {
+        self.0.cache.get(&ObjectRef::new(name).within(namespace)).map(|object| object.unpack())
+    }
 }
 
 impl RoomIndex {

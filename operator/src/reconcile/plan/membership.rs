@@ -11,7 +11,8 @@ use kube::ResourceExt;
 use workloads::pods;
 
 use super::{
-    Step, Target, bootstrap::may_have_cluster_data, hibernation, restored_volumes, zone_moves::ZoneLayout,
+    Step, Target, bootstrap::may_have_cluster_data, claim_ownership, hibernation, restored_volumes,
+    zone_moves::ZoneLayout,
 };
 use crate::{
     nodes::NodeView,
@@ -535,7 +536,7 @@ impl MembershipPlanner<'_> {
     }
 
     /// Returns a step that deletes a PVC left over from a scale-down. Returns `None` if there is no such PVC,
-    /// if the room retains its volumes, or if the PVC may have the only copy of a shard's history.
+    /// if the room does not own the PVC, or if the PVC may have the only copy of a shard's history.
     fn delete_unused_claim(&self, replicas: i32) -> Option<Step> {
         if self.stateful.volume.retain == Retain::Retain
             || self.cluster_view.may_be_missing_history(self.stateful)
@@ -552,11 +553,8 @@ impl MembershipPlanner<'_> {
             is_scaled_away && !has_pod && !may_be_member
         };
         let claim = self.observed.claims.iter().find(|claim| {
-            // The room owns a PVC that is older than itself only if it has found its own data there.
-            let predates_room = claim.metadata.creation_timestamp < self.stateful.created_at;
-            let is_of_earlier_room = predates_room && claim.owner_references().is_empty();
             let is_terminating = claim.metadata.deletion_timestamp.is_some();
-            if is_terminating || is_of_earlier_room {
+            if is_terminating || !claim_ownership::is_owned_by(claim, &self.stateful.room_uid) {
                 return false;
             }
             names::pvc_ordinal(&self.cluster_view.room, &claim.name_any()).is_some_and(is_unused)

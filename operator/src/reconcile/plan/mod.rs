@@ -6,7 +6,7 @@
 //!
 //! - Every room: object comparison (`difference.rs`), configuration reloads (`config_reload.rs`), the Service's
 //!   traffic policy (`traffic_policy.rs`), moving clients (`rebalance.rs`), `backup.rs` with `retention.rs`,
-//!   `archiver.rs`, `upgrade.rs`, `hibernation.rs`.
+//!   `archiver.rs`, `upgrade.rs`, `hibernation.rs`, `claim_ownership.rs`.
 //! - Stateless rooms: `scale.rs`.
 //! - Stateful rooms: `bootstrap.rs`, `membership.rs`, `rollout.rs`, `storage.rs`, `restored_volumes.rs`,
 //!   volumes on lost Kubernetes nodes (`unavailable_volumes.rs`), `unsafe_recovery.rs`, `zone_moves.rs`,
@@ -15,6 +15,7 @@
 mod archiver;
 pub mod backup;
 pub mod bootstrap;
+pub mod claim_ownership;
 pub mod config_reload;
 pub mod difference;
 pub mod hibernation;
@@ -35,10 +36,13 @@ pub mod zone_spread;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api::names;
+use api::{ChatRoom, names};
 use jiff::Timestamp;
 use k8s_openapi::{
-    api::{core::v1::Secret, networking::v1::NetworkPolicy},
+    api::{
+        core::v1::{ConfigMap, Secret},
+        networking::v1::NetworkPolicy,
+    },
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use kube::{Resource, ResourceExt};
@@ -46,7 +50,7 @@ use workloads::pods;
 
 use crate::{
     build::{self, BuildInputs, Objects},
-    reconcile::observe::{MutatedHashes, Observed, data_record},
+    reconcile::observe::{MutatedHashes, Observed, data_record, identity_list},
     room::{Room, RoomMode},
 };
 use bootstrap::Bootstrap;
@@ -83,6 +87,8 @@ pub struct Plan {
     ///
     /// `None` if the annotation is up to date or there is nothing to store.
     pub data_record_update: Option<(Target, String)>,
+    /// The ConfigMap with the [`identity_list`], if the room's identity must be added to it.
+    pub identity_list: Option<Arc<ConfigMap>>,
     /// Pods to annotate so that the kubelet refreshes their mounted configuration file.
     pub config_refreshes: Vec<config_reload::ConfigRefresh>,
     /// Requests that ask chat nodes to move some of their clients to other nodes.
@@ -227,8 +233,15 @@ impl Target {
 const DEFAULT_STATELESS_REPLICAS: i32 = 1;
 
 /// Plans the changes that bring a room closer to its spec. `view` is `None` for a stateless room.
-pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
-    let set_claim_owners = storage::set_claim_owners(room, view, observed, now);
+pub fn plan(
+    chat_room: &ChatRoom,
+    room: &Room,
+    observed: &Observed,
+    view: Option<&StatefulView<'_>>,
+    now: Timestamp,
+) -> Plan {
+    let release_claims = claim_ownership::release_step(chat_room, observed, view);
+    let identity_list = identity_list::pending_update(chat_room, observed);
     let claim_annotations = storage::missing_claim_annotations(room, observed, now);
     let changed_record = room
         .data_record
@@ -241,8 +254,13 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         || view.is_some_and(StatefulView::has_conflicting_restored_volumes);
     if is_on_hold {
         // Volumes that are to be retained must be safe even if the room is deleted now.
-        let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
-        return Plan { step, claim_annotations, data_record_update, ..Plan::default() };
+        return Plan {
+            step: release_claims,
+            claim_annotations,
+            data_record_update,
+            identity_list,
+            ..Plan::default()
+        };
     }
     let WorkloadPlan { replicas, partition, step } = match view {
         Some(view) => plan_stateful_workload(room, view, observed),
@@ -307,7 +325,9 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         .or_else(|| storage::resize_step(room, observed))
         .or(after_storage)
         .or_else(|| config_reload::restart_stale_node(view, observed, now));
-    let step = set_claim_owners.or(while_awake.filter(|_| is_awake));
+    let step = release_claims
+        .or_else(|| claim_ownership::adopt_step(chat_room, observed, view, now))
+        .or(while_awake.filter(|_| is_awake));
     let relocations = if step.is_none() && is_awake {
         rebalance::relocations(room, observed, replicas, now)
     } else {
@@ -328,6 +348,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         step,
         claim_annotations,
         data_record_update,
+        identity_list,
         config_refreshes: config_reload::due_config_refreshes(observed, now),
         relocations,
         hibernation_notices: if stops_pods { hibernation::hibernation_notices(observed) } else { Vec::new() },
@@ -342,7 +363,8 @@ struct WorkloadPlan {
 }
 
 fn plan_stateful_workload(room: &Room, view: &StatefulView<'_>, observed: &Observed) -> WorkloadPlan {
-    let StatefulView { stateful, cluster, bootstrap, recovery: _, scale_plan, rollout } = view;
+    let StatefulView { stateful, cluster, bootstrap, recovery: _, scale_plan, rollout, diverged_pods: _ } =
+        view;
     let template = build::node_template_hash(room);
     let set = observed.objects.stateful_set.as_deref();
     let bootstrap_step = match bootstrap.clone() {

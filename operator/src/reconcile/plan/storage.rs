@@ -1,4 +1,4 @@
-//! Plans volume expansion, and decides whether volumes are deleted with the room.
+//! Plans volume expansion and the annotations of PVCs.
 //!
 //! The volume claim template of a StatefulSet is immutable. The PVCs are therefore expanded first, one at a
 //! time, so that an excessive size affects only one PVC. The StatefulSet is then deleted without its pods and
@@ -6,16 +6,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api::{Retain, names, quantity};
+use api::{names, quantity};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
-    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
+    apimachinery::pkg::api::resource::Quantity,
 };
 use kube::ResourceExt;
 use workloads::pods;
 
-use super::{ClaimAnnotations, ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
+use super::{ClaimAnnotations, RecreateReason, Step, Target, restored_volumes, rollout};
 use crate::{reconcile::observe::Observed, room::Room};
 
 /// How long the operator avoids writing to a new PVC, so that it does not conflict with the scheduler.
@@ -90,8 +90,9 @@ pub(super) fn delete_unbindable_claim(room: &Room, observed: &Observed) -> Optio
     let claim = waiting.find_map(|pod| {
         let claim = observed.claim_of(&pod.name_any())?;
         let spec = claim.spec.as_ref()?;
-        let is_empty =
-            spec.volume_name.is_none() && spec.data_source_ref.is_none() && spec.selector.is_none();
+        let is_empty = spec.volume_name.is_none()
+            && !restored_volumes::is_restored_claim(claim)
+            && spec.selector.is_none();
         let is_left_over = claim.metadata.creation_timestamp < workload.metadata.creation_timestamp
             && claim.metadata.deletion_timestamp.is_none();
         (is_empty && is_left_over && class.is_some() && spec.storage_class_name != *class).then_some(claim)
@@ -157,61 +158,6 @@ pub fn terminating_claim<'a>(pod: &Pod, observed: &'a Observed) -> Option<&'a Pe
     let is_running =
         pod.metadata.deletion_timestamp.is_none() && pod.status.as_ref()?.phase.as_deref() == Some("Running");
     (is_running && claim.metadata.deletion_timestamp.is_some()).then_some(claim)
-}
-
-/// Returns a step that updates the owner references of the room's PVCs to match the retention policy. The
-/// room owns only the PVCs that should be deleted with it.
-pub(super) fn set_claim_owners(
-    room: &Room,
-    view: Option<&StatefulView<'_>>,
-    observed: &Observed,
-    now: Timestamp,
-) -> Option<Step> {
-    let retain = room.volume().map(|volume| volume.retain).or_else(|| Some(room.managed_store()?.retain))?;
-    let keep = retain == Retain::Retain;
-    let owner = OwnerReference { controller: None, ..room.owner.clone() };
-    let desired = |claim: &Arc<PersistentVolumeClaim>| {
-        let mut owners = claim.metadata.owner_references.clone().unwrap_or_default();
-        let is_owned = owners.iter().any(|found| found.uid == owner.uid);
-        match (is_owned, keep) {
-            (true, true) => owners.retain(|found| found.uid != owner.uid),
-            (false, false) if is_empty_or_own_volume(claim, room, view) && !awaits_scheduler(claim, now) => {
-                owners.push(owner.clone());
-            }
-            _ => return None,
-        }
-        Some(ClaimOwners { claim: Target::from_object(claim.as_ref()), owners })
-    };
-    let claims: Vec<_> = observed.all_claims().filter_map(desired).collect();
-    (!claims.is_empty()).then_some(Step::SetClaimOwners { claims, keep })
-}
-
-/// Returns whether a PVC's volume is empty or contains this room's data.
-///
-/// Any other volume may hold the data of an earlier room with the same name, and must not be deleted with
-/// this room.
-fn is_empty_or_own_volume(
-    claim: &PersistentVolumeClaim,
-    room: &Room,
-    view: Option<&StatefulView<'_>>,
-) -> bool {
-    let Some(view) = view else {
-        return claim.annotations().get(names::IDENTITY_ANNOTATION).is_none_or(|of| *of == room.identity);
-    };
-    let created = &claim.metadata.creation_timestamp;
-    let is_created_for_room = created.is_some() && *created >= view.stateful.created_at;
-    if is_created_for_room {
-        return true;
-    }
-    let cluster = view.stateful.cluster_id.as_deref();
-    view.cluster
-        .nodes
-        .iter()
-        .filter(|node| claim.metadata.name == Some(names::pvc(&node.pod.name_any())))
-        .any(|node| {
-            let has_own_data = node.cluster().is_some_and(|reported| Some(reported.id.as_str()) == cluster);
-            node.has_empty_volume() || has_own_data
-        })
 }
 
 /// Returns the storage size that a PVC requests.

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use workloads::pods;
 
-use super::{Step, Target, membership::MembershipPlanner};
+use super::{Step, Target, claim_ownership, membership::MembershipPlanner};
 use crate::reconcile::observe::{KubernetesNodeState, VolumeLocation, cluster_view::ClusterNode};
 
 impl MembershipPlanner<'_> {
@@ -93,7 +93,7 @@ impl MembershipPlanner<'_> {
         )))
     }
 
-    /// Returns the step that deletes a PVC whose Kubernetes node, `host`, is gone. If the spec retains PVCs, returns
+    /// Returns the step that deletes a PVC whose Kubernetes node, `host`, is gone. If the PVC must be kept, returns
     /// instructions with the command `delete_claim` instead.
     fn release_lost_volume(
         &self,
@@ -102,20 +102,22 @@ impl MembershipPlanner<'_> {
         host: &str,
         delete_claim: &str,
     ) -> Result<Step, String> {
-        match self.stateful.volume.retain {
-            Retain::Delete => Ok(Step::DeleteClaim {
-                target: Target::from_object(claim),
-                because: format!(
-                    "its volume is on Kubernetes node {host}, which is gone, and its chat node is no longer a Raft \
-                     member"
-                ),
-            }),
-            Retain::Retain => Err(format!(
-                "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is gone, and \
-                 storage.retain prevents the operator from deleting the PersistentVolumeClaim. Run {delete_claim}. \
-                 The chat node then rejoins the room with an empty volume"
-            )),
-        }
+        let reason_to_keep = if self.stateful.volume.retain == Retain::Retain {
+            "storage.retain prevents the operator from deleting the PersistentVolumeClaim. Run"
+        } else if !claim_ownership::is_owned_by(claim, &self.stateful.room_uid) {
+            "this room has never used the volume. If you no longer need its data, run"
+        } else if self.cluster_view.may_be_missing_history(self.stateful) {
+            "the volume may have the only copy of some history. If you cannot recover the disk, run"
+        } else {
+            let because = format!(
+                "its volume is on Kubernetes node {host}, which is gone, and its chat node is no longer a Raft member"
+            );
+            return Ok(Step::DeleteClaim { target: Target::from_object(claim), because });
+        };
+        Err(format!(
+            "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is gone, and \
+             {reason_to_keep} {delete_claim}. The chat node then rejoins the room with an empty volume"
+        ))
     }
 
     /// Returns a temporary replacement pod that does not have [`names::REPLACEMENT_POD_LABEL`] yet.

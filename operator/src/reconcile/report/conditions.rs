@@ -93,8 +93,12 @@ pub(super) fn readiness(
         let is_handled = outcome.step_taken.is_some() || outcome.rejected_request.is_some();
         stateful::majority_lost_reason(view, &room.namespace).filter(|_| !is_handled)
     };
-    let volume_fault =
-        |view| stateful::volume_fault_reason(view, &room.namespace).or_else(|| quorum_lost(view));
+    let diverged = |view| stateful::diverged_reason(view, &room.namespace);
+    let volume_fault = |view| {
+        stateful::volume_fault_reason(view, &room.namespace)
+            .or_else(|| quorum_lost(view))
+            .or_else(|| diverged(view))
+    };
     if let Some(detail) = view.and_then(volume_fault) {
         return Readiness::stalled(detail);
     }
@@ -296,7 +300,7 @@ fn deployment_deadline_exceeded_reason(
 }
 
 fn invalid_spec_readiness(errors: &[UserError], nodes: &NodeOverview) -> Readiness {
-    let taken = matches!(errors.first(), Some(UserError::NameTaken { .. }));
+    let taken = matches!(errors.first(), Some(UserError::NameTaken { .. } | UserError::ClaimTaken { .. }));
     let reason = if taken { condition_types::NAME_TAKEN } else { condition_types::INVALID_SPEC };
     let mut message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     if nodes.serving > 0 {

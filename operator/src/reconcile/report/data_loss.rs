@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::other_backups;
+use super::{other_backups, volumes};
 use crate::{
     nodes::{log_archive, reported_status},
     reconcile::{
@@ -217,7 +217,11 @@ fn is_backup_of(backup: &str, data: &RoomData) -> bool {
 }
 
 /// Builds the `DataLost` condition, whose message explains how to restore the data or accept the loss.
-pub(super) fn data_lost_condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition {
+pub(super) fn data_lost_condition(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    loss: &DataLoss,
+) -> RoomCondition {
     let (name, namespace) = (chat_room.name_any(), chat_room.namespace().unwrap_or_default());
     let at = format!("{:.0}", loss.noticed_at.0);
     let (reason, cause, recovery_advice) = match &chat_room.spec.mode {
@@ -233,7 +237,7 @@ pub(super) fn data_lost_condition(chat_room: &ChatRoom, loss: &DataLoss) -> Room
              this condition remains although the data is back, accept the loss",
         ),
     };
-    let restore = restore_advice(chat_room, loss);
+    let restore = restore_advice(chat_room, observed, loss);
     let annotate =
         format!("annotate chatroom {name} --overwrite {}={at}", names::ACCEPT_DATA_LOSS_ANNOTATION);
     let note = match annotation_accepts_loss(chat_room, loss) {
@@ -254,16 +258,15 @@ pub(super) fn data_lost_condition(chat_room: &ChatRoom, loss: &DataLoss) -> Room
 }
 
 /// Describes how to restore the newest data from before `loss`.
-fn restore_advice(chat_room: &ChatRoom, loss: &DataLoss) -> String {
+fn restore_advice(chat_room: &ChatRoom, observed: &Observed, loss: &DataLoss) -> String {
     let (name, namespace) = (chat_room.name_any(), chat_room.namespace().unwrap_or_default());
-    let delete_claims =
-        kubectl_command(&namespace, &format!("delete pvc --selector {}={name}", names::ROOM_LABEL));
+    let room_and_claims = volumes::describe_room_and_claims(observed);
     let restored_from = chat_room.status.as_ref().and_then(|status| status.restore.as_ref()?.backup.as_ref());
     // That backup with the time `latest` would undo a rewind, and would miss what the room has archived since.
     if let Some(backup) = restored_from.filter(|backup| loss.last_backup.as_ref() == Some(backup)) {
         return format!(
-            "The last backup that the operator knows of is {backup}, from which the room was restored. Delete the \
-             ChatRoom and its PVCs ({delete_claims}), then recreate the ChatRoom with the same spec.restore as before. \
+            "The last backup that the operator knows of is {backup}, from which the room was restored. Delete \
+             {room_and_claims}, then recreate the ChatRoom with the same spec.restore as before. \
              If the room has saved newer data, the restore returns that data, or stops and says how to get it"
         );
     }
@@ -275,7 +278,7 @@ fn restore_advice(chat_room: &ChatRoom, loss: &DataLoss) -> String {
         ),
     };
     format!(
-        "{introduction} and any log that was archived after it, delete the ChatRoom and its PVCs ({delete_claims}), then \
+        "{introduction} and any log that was archived after it, delete {room_and_claims}, then \
          recreate the ChatRoom with {}. Set spec.restore.from to the location in spec.backup.to, and omit \
          spec.restore.room and spec.restore.namespace",
         other_backups::newest_data_settings(loss.last_backup.as_deref().unwrap_or("the backup's name"))

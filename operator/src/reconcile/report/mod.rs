@@ -12,6 +12,7 @@ mod conditions;
 mod damaged_history;
 mod data_loss;
 mod deletions;
+mod earlier_rooms;
 mod failed_writes;
 mod failover;
 mod failover_capacity;

@@ -19,7 +19,7 @@ use workloads::pods;
 use super::{
     backup,
     conditions::{Readiness, desired_nodes, readiness},
-    data_loss, deletions, failed_writes, failover, failover_capacity,
+    data_loss, deletions, earlier_rooms, failed_writes, failover, failover_capacity,
     guarantees::guarantees,
     hibernation::Hibernation,
     managed_accounts::AccountProblems,
@@ -45,7 +45,7 @@ const PROGRESS_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 /// Result of a reconcile.
 #[derive(Clone, Copy, Debug)]
 pub enum ReconcileResult<'a> {
-    /// The spec is invalid; nothing was written.
+    /// The spec is invalid, so no plan was applied.
     Invalid(&'a [UserError]),
     /// The plan was applied, although the API server may have rejected some writes.
     Applied(&'a Room, &'a Outcome),
@@ -97,9 +97,12 @@ pub fn status(
     let mut room_conditions = room_conditions(&readiness, stalled, chat_room.spec.replicas, view);
     room_conditions.push(rolled_out);
     room_conditions.extend(volumes::volume_deleted_condition(observed));
+    room_conditions.extend(earlier_rooms::volumes_kept_condition(chat_room, observed, view));
+    room_conditions.extend(earlier_rooms::earlier_data_unused_condition(chat_room, observed));
     let (bootstrap, cluster) =
         if is_loss_accepted { (None, None) } else { bootstrap_status(result, observed, view, old) };
-    room_conditions.extend(loss.as_ref().map(|loss| data_loss::data_lost_condition(chat_room, loss)));
+    room_conditions
+        .extend(loss.as_ref().map(|loss| data_loss::data_lost_condition(chat_room, observed, loss)));
     room_conditions.extend(retention::retention_held_condition(observed));
     room_conditions.extend(store::reachable_condition(mode, observed, now));
     let is_autoscaled = chat_room.spec.autoscaling.is_some();
@@ -160,6 +163,7 @@ pub fn status(
         failed_write_object: outcome
             .and_then(|outcome| failed_writes::failed_write_object(&room_conditions, &outcome.failed_writes)),
         failover_capacity: exceeded_capacity.filter(|_| is_failover_limited),
+        diverged_pods: view.map(|view| view.diverged_pods.clone()).unwrap_or_default(),
     };
     let scaling_decision = || observed.scaling_decision.clone().or_else(|| old?.autoscaling.clone());
     ChatRoomStatus {

@@ -100,6 +100,18 @@ pub(super) fn pending_claim_message(claim: &PersistentVolumeClaim, size: &str, n
     }
 }
 
+/// Describes what a user must delete so that a recreated room starts without data.
+///
+/// The command lists the PVCs by name, because the room's label would also select the PVCs of the other mode.
+pub(super) fn describe_room_and_claims(observed: &Observed) -> String {
+    let claims: Vec<_> = observed.all_claims().map(|claim| claim.name_any()).collect();
+    if claims.is_empty() {
+        return "the ChatRoom".to_owned();
+    }
+    let command = format!("delete pvc {} --ignore-not-found", claims.join(" "));
+    format!("the ChatRoom and its PVCs ({})", kubectl_command(&observed.namespace, &command))
+}
+
 /// Returns the `VolumeDeleted` condition if a pod uses a PVC that is being deleted. The PVC's data will be
 /// lost when the pod stops.
 pub(super) fn volume_deleted_condition(observed: &Observed) -> Option<RoomCondition> {

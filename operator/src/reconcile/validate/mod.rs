@@ -67,6 +67,8 @@ pub enum UserError {
     SpecEntry { path: String, problem: String },
     /// An object with a name that the room needs already exists and is not owned by the room.
     NameTaken { object: String },
+    /// A PVC that the room would mount belongs to an unrelated room.
+    ClaimTaken { object: String },
 }
 
 impl std::fmt::Display for UserError {
@@ -74,6 +76,11 @@ impl std::fmt::Display for UserError {
         match self {
             Self::Spec { field, problem } => write!(f, "{field}: {problem}"),
             Self::SpecEntry { path, problem } => write!(f, "{path}: {problem}"),
+            Self::ClaimTaken { object } => write!(
+                f,
+                "{object} contains the data of another room, and this room would use it: choose a different name, or \
+                 delete the PVC if you no longer need its data"
+            ),
             Self::NameTaken { object } => write!(
                 f,
                 "{object} exists and does not belong to this ChatRoom: delete that object, or give the ChatRoom a different name"
@@ -233,7 +240,7 @@ pub fn stateful_settings(chat_room: &ChatRoom, observed: &Observed) -> Option<St
         shards: *shards,
         cluster_id: status.and_then(|status| Some(status.cluster.as_ref()?.id.clone())),
         bootstrap_member: status.and_then(|status| Some(status.bootstrap.as_ref()?.member.clone())),
-        created_at: chat_room.creation_timestamp(),
+        room_uid: chat_room.uid().unwrap_or_default(),
         unsafe_recovery: chat_room.annotations().get(names::UNSAFE_RECOVERY_ANNOTATION).and_then(
             |annotation| {
                 let (member, abandoned_cluster) = annotation.split_once('@')?;
@@ -247,7 +254,7 @@ pub fn stateful_settings(chat_room: &ChatRoom, observed: &Observed) -> Option<St
 }
 
 /// Returns an error if a StatefulSet or Deployment with the room's workload name exists but belongs to
-/// something else.
+/// something else, or if the workload would mount the PVC of an unrelated room.
 ///
 /// This conflict blocks all writes, because that workload's pods may depend on other objects whose names the
 /// room also needs. A name conflict of any other object blocks only the objects that depend on it.
@@ -258,7 +265,10 @@ fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<Use
         format!("Deployment {namespace}/{}", names::deployment(&name)),
     ];
     let taken = workloads.into_iter().filter(|object| observed.conflicting_objects.contains(object));
-    taken.map(|object| UserError::NameTaken { object }).collect()
+    let claims =
+        observed.conflicting_objects.iter().filter(|object| object.starts_with("PersistentVolumeClaim "));
+    let claims = claims.map(|object| UserError::ClaimTaken { object: object.clone() });
+    taken.map(|object| UserError::NameTaken { object }).chain(claims).collect()
 }
 
 /// The container image that is chosen for a room's chat nodes.

@@ -8,6 +8,7 @@ use api::{
         FILES_AVAILABLE, GROWING, HIBERNATED, HIBERNATING, HISTORIES_COMPETE, INHERITED_FILES, NO_BACKUP,
         NO_BACKUP_YET, PAUSED, READY, RECONCILING, RECONFIGURING, RESTORED, ROLLED_OUT, ROLLING,
         ROOM_HAD_DATA, SCALED_TO_ZERO, SCALING_LIMITED, STALLED, STORE_REACHABLE, TRANSIENT_REASONS,
+        VOLUMES_KEPT,
     },
     reason::kubectl_command,
 };
@@ -158,7 +159,7 @@ fn severity(condition: &Condition, room: &Room) -> Severity {
         STORE_REACHABLE | RESTORED => condition.status == "Unknown" && is_stopped,
         // Short-lived certificates are always close to their expiry.
         CERTIFICATE_EXPIRING => reason == CERTIFICATE_EXPIRES_SOON,
-        type_ => type_ == SCALING_LIMITED,
+        type_ => [SCALING_LIMITED, VOLUMES_KEPT].contains(&type_),
     };
     if is_harmless || HARMLESS_REASONS.contains(&reason) { Severity::Note } else { Severity::Problem }
 }

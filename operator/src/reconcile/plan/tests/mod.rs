@@ -18,6 +18,7 @@ mod settings;
 mod split_history;
 mod stateful;
 mod stateless;
+mod successive_rooms;
 mod volumes;
 
 use api::{

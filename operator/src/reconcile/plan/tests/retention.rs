@@ -185,6 +185,24 @@ fn unused_claim_of_an_earlier_room_is_not_deleted() {
 }
 
 #[test]
+fn new_claim_of_an_existing_volume_is_owned_only_once_the_room_has_served_it() {
+    let snapshot = json!({"dataSource": {"kind": "VolumeSnapshot", "name": "monday"}});
+    for spec in [json!({"volumeName": "saved"}), snapshot] {
+        let mut model = Model::new(small_room());
+        model.room.metadata.creation_timestamp = Some(Time(NOW));
+        stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
+        model.add_claim("data-lounge-0");
+        let claim = Arc::make_mut(&mut model.observed.claims[0]);
+        claim.metadata.creation_timestamp = Some(Time(NOW));
+        claim.spec = serde_json::from_value(spec).unwrap();
+        model.reconcile();
+        assert_eq!(model.observed.claims[0].owner_references(), []);
+        model.settle();
+        assert_eq!(model.observed.claims[0].owner_references().len(), 1);
+    }
+}
+
+#[test]
 fn dropping_the_mode_block_deletes_no_volume() {
     let mut model = Model::new(stateful_room(5, 1));
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);

@@ -150,6 +150,28 @@ fn volume_of_a_former_member_is_not_deleted_while_history_is_missing() {
 }
 
 #[test]
+fn volume_on_a_deleted_kubernetes_node_is_kept_while_history_is_missing() {
+    let mut model = split_room(4);
+    edit(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
+    store(&mut model, 500, "WWCW WWCW WWCW --W-");
+    let uid = model.observed.claims[3].metadata.uid.clone();
+    // The replacement cannot get the missing history either.
+    let mut replacement = model.cluster.disks["data-lounge-0"].clone();
+    replacement.member = "b000".into();
+    replacement.cluster.clear();
+    model.cluster.disks.insert("data-lounge-4".into(), replacement);
+    model.hosts_down.insert("host-3".into());
+    model.delete_host("host-3");
+    for _ in 0..3 {
+        model.settle();
+        model.now += jiff::SignedDuration::from_hours(1);
+    }
+    assert_eq!(model.observed.claims[3].metadata.uid, uid);
+    store(&mut model, 500, "WWWW WWWW WWWW ---- ----");
+    assert_ne!(model.observed.claims[3].metadata.uid, uid);
+}
+
+#[test]
 fn more_nodes_allow_a_higher_limit() {
     for (nodes, fits) in [(3, false), (6, true)] {
         let mut model = split_room(nodes);

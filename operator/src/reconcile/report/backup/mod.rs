@@ -3,7 +3,7 @@
 mod deadline;
 
 use api::{
-    BackupFailure, ChatRoom, LastBackup, Mode, OtherBackup, RestoreResult,
+    BackupFailure, ChatRoom, LastBackup, OtherBackup, RestoreResult,
     condition_types::{self, ConditionStatus, RoomCondition},
     names,
     reason::{ReasonAndMessage, kubectl_command},
@@ -325,16 +325,7 @@ pub(super) fn restored_condition(
             (ConditionStatus::False, ReasonAndMessage::new(condition_types::NO_BACKUP, message))
         }
         Some(RestoreResult { restored: false, .. }) => {
-            let selector = format!("delete pvc --selector {}={}", names::ROOM_LABEL, chat_room.name_any());
-            let what = match chat_room.spec.mode {
-                Mode::Stateless(_) if observed.store_claim.is_none() => "this ChatRoom".to_owned(),
-                _ => {
-                    format!(
-                        "this ChatRoom and its volumes ({})",
-                        kubectl_command(&observed.namespace, &selector)
-                    )
-                }
-            };
+            let what = super::volumes::describe_room_and_claims(observed);
             let message = format!(
                 "nothing was restored, because the room already had data or nodes. Restore into a room with \
                  a different name. Alternatively, to discard the current messages, delete {what} and \

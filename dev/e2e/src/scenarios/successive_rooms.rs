@@ -1,0 +1,150 @@
+//! Scenarios in which a room has the name of an earlier room, whose data must survive.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use fixtures::StoreServer;
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+use super::{
+    World,
+    scheduled_backup::{create_room, read_history, start_chatting},
+};
+use crate::room::{Room, find_condition};
+
+const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
+
+pub(super) async fn retained_volumes_survive_the_other_mode(world: &mut World) -> Result<String> {
+    let room = world.room(world.namespace, "atrium");
+    create_room(room, stateful_spec(1)).await?;
+    let messages = write_messages(room).await?;
+    delete_room(room).await?;
+
+    create_room(room, json!({"mode": {"stateless": {"shards": 1, "store": {"managed": {"size": "32Mi"}}}}}))
+        .await?;
+    write_messages(room).await?;
+    let stateless = room.get().await?;
+    delete_room(room).await?;
+    room.kubectl(&["wait", "pvc/data-atrium-store-0", "--for=delete", "--timeout=100s"]).await?;
+
+    create_room(room, stateful_spec(1)).await?;
+    let found = check_messages(room, &messages).await?;
+    delete_room(room).await?;
+
+    let advice = find_condition(&stateless, "VolumesKept").context("the volumes were not reported")?.message;
+    let command = advice.split('`').find_map(|part| part.strip_prefix("kubectl ")).context("no command")?;
+    room.cluster.kubectl(&command.split(' ').collect::<Vec<_>>()).await?;
+    let left = room.kubectl(&["get", "pvc", "--selector=chatroom.dev/room=atrium", "--output=name"]).await?;
+    ensure!(left.trim().is_empty(), "the advised command has left {left}");
+    Ok(found)
+}
+
+pub(super) async fn renamed_room_finds_its_data_after_a_rollback(world: &mut World) -> Result<String> {
+    let address = world.cluster.free_host_address()?;
+    let server =
+        spawn_blocking(move || chat_postgres::test_server::TestServer::start_at(address, &[])).await?;
+    let room = world.room(world.namespace, "market");
+    room.kubectl(&["create", "secret", "generic", "market", &format!("--from-literal=url={}", server.url())])
+        .await?;
+    let store = json!({"postgres": {"urlFrom": {"secretKeyRef": {"name": "market", "key": "url"}}}});
+    let mut values = json!({
+        "replicas": 1,
+        "mode": {"stateless": {"shards": 1, "store": store}},
+        "node": {"imagePullPolicy": "Never", "drainDeadline": "10s"},
+        "chat": {"channels": [{"name": "#lounge"}]},
+        "service": {"type": "NodePort"},
+    });
+    room.deploy(&values).await?;
+    let messages = write_messages(room).await?;
+
+    let helm =
+        async |args: &[&str]| room.cluster.helm(&[args, &["--namespace", room.namespace]].concat()).await;
+    helm(&["upgrade", "market", "charts/chatroom", "--reuse-values", "--set=fullnameOverride=bazaar"])
+        .await?;
+    helm(&["rollback", "market"]).await?;
+    room.wait_rolled_out().await?;
+    let warning =
+        find_condition(&room.get().await?, "EarlierDataUnused").context("the empty room has no warning")?;
+    let (_, identities) =
+        warning.message.split_once("under the identity ").context("no identity is listed")?;
+
+    delete_room(room).await?;
+    values["annotations"] = json!({"chatroom.dev/identity": identities.split(' ').next()});
+    room.deploy(&values).await?;
+    let found = check_messages(room, &messages).await?;
+    ensure!(find_condition(&room.get().await?, "EarlierDataUnused").is_none(), "the warning remains");
+    helm(&["uninstall", "market"]).await?;
+    room.kubectl(&["delete", "secret/market"]).await?;
+    room.kubectl(&["delete", "configmap", "market-identities", "bazaar-identities", "--ignore-not-found"])
+        .await?;
+    Ok(found)
+}
+
+pub(super) async fn experiment_spares_a_room_with_its_name(world: &mut World) -> Result<String> {
+    let room = world.room(world.namespace, "floor-1");
+    create_room(room, stateful_spec(0)).await?;
+    let messages = write_messages(room).await?;
+    let experiment = json!({
+        "apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatExperiment",
+        "metadata": {"name": "floor", "namespace": room.namespace},
+        "spec": {
+            "room": {"replicas": 1, "node": {"maxConnections": 100}, "mode": stateful_spec(0)["mode"]},
+            "load": {"start": 5, "stages": [{"duration": "30s", "target": 5}]},
+            "arms": [{"name": "fixed"}],
+        },
+    });
+    let status_message =
+        || room.kubectl(&["get", "chatexperiment/floor", "--output=jsonpath={.status.message}"]);
+    let expect_failure = async |cause: &str| {
+        room.cluster.apply(&experiment.to_string()).await?;
+        room.kubectl(&["wait", "chatexperiment/floor", "--for=condition=Stalled", "--timeout=150s"]).await?;
+        let message = status_message().await?;
+        ensure!(message.contains(cause), "the experiment failed for another reason: {message}");
+        room.kubectl(&["delete", "chatexperiment/floor", "--cascade=foreground"]).await
+    };
+    expect_failure("already exists").await?;
+    room.get().await.context("the experiment has deleted the user's room")?;
+    delete_room(room).await?;
+    expect_failure("data-floor-1-0").await?;
+
+    room.kubectl(&["create", "configmap", "floor-results"]).await?;
+    room.cluster.apply(&experiment.to_string()).await?;
+    let reports_conflict = || async {
+        let message = status_message().await?;
+        Ok(if message.contains("floor-results exists") { Ok(()) } else { Err(message) })
+    };
+    room.cluster
+        .wait_until("the experiment reports the user's ConfigMap", WAIT_TIMEOUT, reports_conflict)
+        .await?;
+    room.kubectl(&["delete", "chatexperiment/floor", "configmap/floor-results"]).await?;
+
+    create_room(room, stateful_spec(0)).await?;
+    let found = check_messages(room, &messages).await?;
+    delete_room(room).await?;
+    room.kubectl(&["delete", "pvc/data-floor-1-0"]).await?;
+    Ok(found)
+}
+
+fn stateful_spec(node_failures: u16) -> Value {
+    json!({"mode": {"stateful": {"shards": 1, "tolerate": {"nodeFailures": node_failures}, "storage": {"size": "32Mi"}}}})
+}
+
+/// Lets clients send messages and quit. Returns the room's whole history.
+async fn write_messages(room: Room<'_>) -> Result<Vec<(String, String)>> {
+    let (clients, _) = start_chatting(room).await?;
+    clients.quit(WAIT_TIMEOUT).await?;
+    read_history(room, &[]).await
+}
+
+async fn check_messages(room: Room<'_>, expected: &[(String, String)]) -> Result<String> {
+    room.wait_rolled_out().await?;
+    let found = read_history(room, &[]).await?;
+    let summary = format!("{} of {} messages are back", found.len(), expected.len());
+    ensure!(!expected.is_empty() && found == expected, "{summary}");
+    Ok(summary)
+}
+
+async fn delete_room(room: Room<'_>) -> Result<()> {
+    room.kubectl(&["delete", "chatroom", room.name, "--cascade=foreground"]).await.map(drop)
+}

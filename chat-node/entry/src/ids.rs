@@ -130,6 +130,11 @@ pub struct ChannelId {
 pub struct Lineage(pub u32);
 
 impl Lineage {
+    /// How far a lineage must be ahead of the clock, in seconds, to indicate that a clock jump was corrected.
+    const MIN_CLOCK_JUMP_S: u32 = 3_600;
+    /// After a corrected clock jump, a new lineage skips `now_s % STEP_COUNT` numbers.
+    const STEP_COUNT: u32 = 4_096;
+
     /// Creates a lineage (log generation number) from the current time, in Unix seconds.
     ///
     /// A time-based number differs from all earlier lineages, even those that the log no longer records.
@@ -139,9 +144,15 @@ impl Lineage {
 
     /// Returns the next lineage (log generation number), based on the current time. The result is greater
     /// than `self` even if the clock is behind.
+    ///
+    /// The number is normally the time in seconds, and so differs from the lineages that the log has lost. After a
+    /// clock jump was corrected, `self + 1` would repeat a lost lineage. The step then depends on the time instead.
     pub fn next(self, now_ms: u64) -> Self {
         planted_bug!(LineageFromClock => return Self::from_unix_ms(now_ms));
-        Self(self.0.saturating_add(1)).max(Self::from_unix_ms(now_ms))
+        let now = Self::from_unix_ms(now_ms);
+        let is_clock_far_behind = self.0.saturating_sub(now.0) >= Self::MIN_CLOCK_JUMP_S;
+        let skipped = if is_clock_far_behind { now.0 % Self::STEP_COUNT } else { 0 };
+        Self(self.0.saturating_add(skipped + 1)).max(now)
     }
 }
 

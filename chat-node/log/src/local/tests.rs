@@ -400,7 +400,7 @@ fn each_start_creates_a_higher_lineage_even_if_the_clock_goes_back() {
         begun.iter().map(|(_, entry)| find_new_lineage(&entry.proposals).unwrap()).max()
     };
     assert_eq!(start(1_800_000_000_000), Some(Lineage(1_800_000_000)));
-    assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
+    assert_eq!(start(1_799_999_990_000), Some(Lineage(1_800_000_001)));
     assert_eq!(start(0), Some(Lineage(1_800_000_002)));
     // The lineage also increases if only a snapshot records the previous lineage.
     let (mut log, _) = open(&disk).unwrap();
@@ -412,4 +412,20 @@ fn each_start_creates_a_higher_lineage_even_if_the_clock_goes_back() {
     }
     drop(log);
     assert_eq!(start(0), Some(Lineage(1_900_000_001)));
+}
+
+#[test]
+fn a_lost_lineage_is_not_repeated_after_a_clock_jump() {
+    const NOW_MS: u64 = 1_800_000_000_000;
+    let start = |disk: &MemoryDisk, now_ms| {
+        let (mut log, _) = open(disk).unwrap();
+        commit(&mut log, 1).unwrap();
+        find_new_lineage(&log.start_new_lineages(now_ms).unwrap()[0].1.proposals).unwrap()
+    };
+    let disk = MemoryDisk::new();
+    let tomorrow = start(&disk, NOW_MS + 86_400_000);
+    let lost = start(&disk.copy(), NOW_MS);
+    let after_rollback = start(&disk, NOW_MS + 8_000);
+    assert!(lost > tomorrow && after_rollback > tomorrow);
+    assert_ne!(lost, after_rollback);
 }

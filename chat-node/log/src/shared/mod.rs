@@ -19,7 +19,6 @@
 pub mod append_pipeline;
 pub mod failure_detector;
 pub mod leader_election;
-pub mod lineage;
 pub mod log;
 pub mod log_thread;
 pub mod open;

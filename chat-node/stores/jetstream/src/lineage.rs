@@ -11,7 +11,7 @@ use chat_entry::{
 };
 use chat_log::{
     clock::{Clock, SystemClock},
-    shared::{lineage::next_lineage, open::OpenError, store::StoreError},
+    shared::{open::OpenError, store::StoreError},
 };
 use serde::{Deserialize, Serialize};
 
@@ -83,7 +83,7 @@ pub(crate) async fn resolve_lineage(
         let lineage = if room.term == term && may_continue {
             room.lineage
         } else {
-            let lineage = next_lineage(room.lineage, SystemClock::new().now_ms());
+            let lineage = room.lineage.next(SystemClock::new().now_ms());
             let next = RoomMetadata { lineage, term: term.to_owned(), ..room };
             match write_metadata(connections, connection, &next, revision).await {
                 Ok(_) => next.lineage,

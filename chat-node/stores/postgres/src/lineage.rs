@@ -5,7 +5,7 @@ use chat_entry::{
     entry::{Entry, Proposal},
     ids::Lineage,
 };
-use chat_log::shared::{lineage::next_lineage, store::StoreError};
+use chat_log::shared::store::StoreError;
 use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections};
@@ -35,7 +35,7 @@ pub(crate) async fn load_or_start(
             continue;
         }
         let recorded = Lineage(u32::try_from(current).unwrap_or(u32::MAX));
-        let next = next_lineage(recorded, now.cast_unsigned().saturating_mul(1000));
+        let next = recorded.next(now.cast_unsigned().saturating_mul(1000));
         let payload = Entry::encode_proposals(&[Proposal::begin_lineage(next)]);
         let begin = schema.sql(include_str!("sql/begin_lineage.sql"));
         let next = i64::from(next.0);

@@ -8,10 +8,7 @@ use chat_entry::{
 };
 use chat_log::{
     log::RejectReason,
-    shared::{
-        lineage::next_lineage,
-        store::{Batch, Reader, StoreError, StoredEntry},
-    },
+    shared::store::{Batch, Reader, StoreError, StoredEntry},
 };
 use redis::{Cmd, Value};
 
@@ -168,7 +165,7 @@ impl ValkeyReader {
             .await
             .map_err(|error| self.connections.classify_error(&error))?;
         let now_ms = time.first().map_or(0, |seconds| seconds.saturating_mul(1000));
-        Ok(next_lineage(Lineage(current), now_ms).0)
+        Ok(Lineage(current).next(now_ms).0)
     }
 
     fn emptied_error(&self) -> StoreError {

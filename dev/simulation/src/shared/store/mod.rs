@@ -7,10 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_entry::planted_bug;
 use chat_log::{
-    shared::{
-        lineage::next_lineage,
-        store::{Extent, Snapshots, StoredEntry},
-    },
+    shared::store::{Extent, Snapshots, StoredEntry},
     snapshot::{ChunkRef, NewSnapshot, Snapshot},
 };
 use chat_state::{
@@ -427,7 +424,7 @@ impl Store {
             return Ok(None);
         }
         let now_ms = env.now().unix_ms.saturating_add_signed(self.clock_offset_ms);
-        let Lineage(lineage) = next_lineage(Lineage(head.lineage), now_ms);
+        let Lineage(lineage) = Lineage(head.lineage).next(now_ms);
         let entry =
             self.new_entry(shard, Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(lineage))]), env);
         self.apply_change(Change::Lineage { entry, process_id: self.process_id, lineage }, env, reference)?;

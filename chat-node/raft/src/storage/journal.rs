@@ -295,6 +295,11 @@ impl Writer {
         }
     }
 
+    fn record_write_start(&self) {
+        let started = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
+        self.disk_health.busy_since_ms.store(started.saturating_add(1), Ordering::Relaxed);
+    }
+
     fn check_space(&mut self) {
         let now = self.clock.monotonic();
         if now < self.next_space_check {
@@ -373,8 +378,7 @@ impl Writer {
         truncated: &BTreeSet<u16>,
         purged: &BTreeMap<u16, LogId>,
     ) -> Result<(), WalError> {
-        let started = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
-        self.disk_health.busy_since_ms.store(started.saturating_add(1), Ordering::Relaxed);
+        self.record_write_start();
         let written = loop {
             match self.wal.append(&mut self.batch, space) {
                 Ok(()) => break Ok(()),
@@ -462,12 +466,14 @@ impl Writer {
             Record::Committed(log_id).write(group, &mut self.batch);
         }
         self.needs_end_marker = false;
+        self.record_write_start();
         // Both writes are optional, so they are skipped if the disk is full.
         for result in [self.wal.append(&mut self.batch, SpacePolicy::Ordinary), self.wal.write_mark()] {
             if let Err(AppendError::Fatal(error)) = result {
                 return Err(error);
             }
         }
+        self.disk_health.busy_since_ms.store(0, Ordering::Relaxed);
         self.disk_health.update(&self.wal);
         Ok(())
     }

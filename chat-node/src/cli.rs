@@ -21,7 +21,7 @@ use crate::{
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
     log_archive::archiver,
     logging,
-    startup::{node, unsafe_recovery},
+    startup::{node, open_log, unsafe_recovery},
 };
 
 /// Exit code for a runtime failure. The error is printed to stderr.
@@ -85,6 +85,9 @@ struct ServeArguments {
     /// Name of the network, as shown to clients [default: chat].
     #[arg(long, value_name = "NAME")]
     network: Option<String>,
+    /// Start although this file, the newest of the write-ahead log, is lost. Its messages are given up.
+    #[arg(long, value_name = "FILE", env = "CHAT_NODE_ACCEPT_LOSS_OF")]
+    accept_loss_of: Option<String>,
     #[command(flatten)]
     raft_node: RaftNodeArguments,
 }
@@ -270,7 +273,18 @@ pub fn run() -> ExitCode {
 }
 
 fn run_node(serve: ServeArguments) -> ExitCode {
-    let ServeArguments { config, data, irc, web, admin, any_address, workers, network, raft_node } = serve;
+    let ServeArguments {
+        config,
+        data,
+        irc,
+        web,
+        admin,
+        any_address,
+        workers,
+        network,
+        accept_loss_of,
+        raft_node,
+    } = serve;
     let raft_node = raft_node.into();
     let overrides = Overrides { data, irc, web, admin, any_address, workers, network, raft_node };
     let file_watch = FileWatch::new(config.clone(), overrides.clone());
@@ -279,7 +293,8 @@ fn run_node(serve: ServeArguments) -> ExitCode {
         Err(error) => return fail(EXIT_BAD_CONFIGURATION, &error),
     };
     logging::init(&config.telemetry);
-    match node::run(&config, file_watch) {
+    let accepted = accept_loss_of.map_or(Ok(()), |file| open_log::accept_loss_of(&file, &config));
+    match accepted.and_then(|()| node::run(&config, file_watch)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             fail(if error.is_configuration_error() { EXIT_BAD_CONFIGURATION } else { EXIT_FAILURE }, &error)

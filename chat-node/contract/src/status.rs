@@ -287,6 +287,10 @@ pub struct Cluster {
     /// `None` if this node keeps the full history and knows of no node that does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<StoredHistory>>,
+    /// Whether this member has committed entries that the other members lack. It then serves no clients, and its
+    /// disk may have the only copy of those entries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub diverged: bool,
 }
 
 /// Describes a loss of quorum, and what data would be lost by forming a new cluster from this member alone.

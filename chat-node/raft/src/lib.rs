@@ -12,6 +12,7 @@
 //! apply them and take the snapshots.
 
 pub mod admin;
+mod divergence;
 mod election;
 pub mod membership;
 pub mod network;

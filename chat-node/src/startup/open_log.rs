@@ -31,6 +31,7 @@ use chat_raft::{
     node::threads::SystemThreads,
     split_history::RaftReplicas,
     startup::Environment,
+    storage::data_dir::DataDir,
     types::PeerNode,
 };
 use chat_state::ids::{Lineage, MemberId};
@@ -97,6 +98,22 @@ pub(crate) fn local(
         replicas: Arc::new(NoReplicas),
         cluster: None,
     })
+}
+
+/// Repairs a data directory that has lost `file`, the newest file of its write-ahead log.
+pub(crate) fn accept_loss_of(file: &str, config: &NodeConfig) -> Result<(), NodeError> {
+    let (LogConfig::Local { shards } | LogConfig::Raft(RaftLog { shards, .. })) = config.log else {
+        return Ok(());
+    };
+    let disk = FileDisk::open(&config.data)
+        .map_err(|source| NodeError::Data { path: config.data.display().to_string(), source })?;
+    DataDir::accept_loss_of(
+        file,
+        Arc::new(disk),
+        &new_identity(config, shards),
+        &move |snapshots, entries| compute_consistent_cut(snapshots, shards, entries),
+    )
+    .map_err(|error| NodeError::Raft(error.into()))
 }
 
 /// Creates the identity for a new data directory, with a random member ID.

@@ -9,7 +9,7 @@ use chat_raft::{
     network::{
         messages::{
             Announcement, DirectiveVersion, Heartbeat, HistoryAction, HistoryDirective, HistoryInventory,
-            JoinResponse, LiveMembers, LogEnd, PeerRejection, Request, Response, ShardInventory,
+            JoinResponse, LiveMembers, LogEnd, LogSummary, PeerRejection, Request, Response, ShardInventory,
             SnapshotOffer, SnapshotPiece,
         },
         wire::AppendResponse,
@@ -22,7 +22,7 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, V
 
 use crate::{
     list::SampleList,
-    raft::{payloads, peer_node},
+    raft::{LANDMARK, payloads, peer_node},
 };
 
 const CHUNK: ChunkRef = ChunkRef { first: Position(1), last: Position(2), bytes: 3, crc: 4 };
@@ -34,6 +34,10 @@ fn vote() -> Vote {
 
 fn vote_request() -> VoteRequest<TypeConfig> {
     VoteRequest { vote: vote(), last_log_id: Some(log_id(1, 2)), leadership_transfer_from: Some(vote()) }
+}
+
+fn log_summaries() -> Vec<LogSummary> {
+    vec![LogSummary { voters: BTreeSet::from([4, 5]), landmarks: vec![LANDMARK] }]
 }
 
 fn requests() -> Vec<Request> {
@@ -86,6 +90,7 @@ fn requests() -> Vec<Request> {
         },
         Request::ProposeWithHint(1, Bytes::from_static(b"proposals"), vec![2, 3]),
         Request::LazyAppend(1, append.into()),
+        Request::CompareLogs(log_summaries()),
     ]
 }
 
@@ -133,6 +138,7 @@ fn responses() -> Vec<Response> {
                 has_import: true,
             }],
         }),
+        Response::LogsCompared { logs: log_summaries(), conflicting_shards: BTreeSet::from([1]) },
     ]
 }
 

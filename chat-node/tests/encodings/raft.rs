@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use chat_raft::{
     storage::{
+        landmarks::Landmark,
         record::{decode, encode, log_id},
         state_machine::LastIncluded,
     },
@@ -12,6 +13,8 @@ use chat_raft::{
 };
 
 use crate::list::SampleList;
+
+pub(crate) const LANDMARK: Landmark = Landmark { term: 1, index: 2, time_ms: Some(3) };
 
 pub(crate) fn peer_node() -> PeerNode {
     PeerNode {
@@ -47,6 +50,9 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     let last_included = LastIncluded {
         last: log_id(1, 2),
         membership: StoredMembership::new(Some(log_id(3, 4)), membership()),
+        landmarks: Vec::new(),
     };
     list.add_value("snapshot-place", &last_included);
+    let last_included = LastIncluded { landmarks: vec![LANDMARK], ..last_included };
+    list.add_bytes("snapshot-place-with-landmarks", &last_included.encode(), &last_included);
 }

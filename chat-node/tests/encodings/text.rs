@@ -218,6 +218,7 @@ fn status(id: &str) -> NodeStatus {
         groups: vec![group],
         tolerate: Some(1),
         loss: Some(Box::new(loss)),
+        diverged: true,
         history: Some(Box::new(StoredHistory {
             is_split: true,
             free_bytes: 1,

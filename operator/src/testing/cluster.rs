@@ -368,6 +368,7 @@ impl RaftCluster {
             groups,
             loss,
             history: disk.history.clone(),
+            diverged: false,
             tolerate: Some(self.tolerance.node_failures),
         }
     }

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use super::LostEnd;
+
 /// Advice appended to error messages about an unusable data directory.
 ///
 /// A member of a multi-node cluster must never be restored from an old copy, because it would forget its
@@ -19,6 +21,14 @@ pub enum WalError {
     Truncated { file: String, length: u64, capacity: u64 },
     #[error("{file} is missing. {}", RECOVERY_ADVICE)]
     Missing { file: String },
+    #[error(
+        "{0}: the latest messages may be lost. Nothing was changed. Put the file back if you have it. {advice}. To \
+         continue without the lost messages instead, start the node once with CHAT_NODE_ACCEPT_LOSS_OF={file} in its \
+         environment",
+        advice = RECOVERY_ADVICE,
+        file = .0.file_name()
+    )]
+    LostEnd(LostEnd),
     #[error(
         "{file} holds a log, but the data directory has no identity: restore the file `identity`, or start with an \
          empty data directory"

@@ -19,12 +19,15 @@
 //!
 //! - On-disk format: `format.rs`, `segment.rs`.
 //! - Opening and reading: `recover.rs`, `groups.rs`, `read.rs`, `error.rs`.
+//! - Loss of the newest segment: `marker.rs`, `lost_end.rs`.
 
 use std::{collections::VecDeque, io, sync::Arc};
 
 mod error;
 pub mod format;
 mod groups;
+mod lost_end;
+mod marker;
 mod read;
 mod recover;
 mod segment;
@@ -35,12 +38,18 @@ use chat_entry::planted_bug;
 pub(crate) use error::RECOVERY_ADVICE;
 pub use error::{AppendError, WalDamage, WalError};
 pub use format::Batch;
-use format::{SEGMENT_HEADER_BYTES, SegmentCrc, segment_name};
+use format::{SegmentCrc, segment_name};
 use groups::Groups;
 pub use groups::{Group, LatestRecord};
+pub use lost_end::{LossKind, LostEnd};
+pub(crate) use marker::MARKER_PREFIX;
 pub use read::{Cursor, OwnedRecord, Reader};
+use recover::RecoveredLog;
 pub(crate) use segment::min_free_bytes_beside;
-use segment::{EntryRange, Segment, create_segment, min_free_bytes, to_append_error};
+use segment::{
+    EntryRange, Segment, create_first_segment, create_segment, mark_as_newest, reopen_segment,
+    to_append_error,
+};
 
 use crate::disk::{Disk, DiskFile, is_out_of_space};
 
@@ -120,6 +129,9 @@ pub enum OpenMode {
     /// Creates a new log. The disk must contain no log, except one whose creation was interrupted.
     Create,
     Existing,
+    /// Like `Existing`, but also opens a log that has [lost its end](RecoveryReport::lost_end). Such a log is
+    /// read-only until [`Wal::accept_loss`] is called.
+    Salvage,
 }
 
 /// Summary of what recovery found and repaired when the log was opened.
@@ -132,6 +144,8 @@ pub struct RecoveryReport {
     pub removed_unfinished_segment: bool,
     /// File name and byte offset of the end of the log, or `None` for a new log.
     pub end: Option<(String, u64)>,
+    /// The loss of the newest segment, if any. Recovery has then changed no file.
+    pub lost_end: Option<LostEnd>,
 }
 
 pub struct Wal {
@@ -139,7 +153,8 @@ pub struct Wal {
     options: WalOptions,
     /// All segments, oldest first. Never empty: the last segment is the one being written.
     segments: VecDeque<Segment>,
-    file: Box<dyn DiskFile>,
+    /// The active segment's file, or `None` if the log is read-only.
+    file: Option<Box<dyn DiskFile>>,
     groups: Groups,
     /// Sequence number of the first segment that a reader still needs. This and all later segments are exempt
     /// from removal.
@@ -163,44 +178,25 @@ impl Wal {
         options: WalOptions,
         expect: OpenMode,
     ) -> Result<(Self, RecoveryReport), WalError> {
-        if expect == OpenMode::Create {
+        let (recovered, file) = if expect == OpenMode::Create {
             recover::remove_unfinished_log(&disk)?;
-        }
-        let recovered = recover::recover(&disk, options.log_id)?;
-        if expect == OpenMode::Existing && recovered.segments.is_empty() {
-            return Err(WalError::Missing { file: segment_name(1) });
-        }
-        let mut segments = VecDeque::from(recovered.segments);
-        let file = match segments.back() {
-            Some(last) => {
-                let name = segment_name(last.sequence);
-                let mut file = disk.open(&name).map_err(|source| WalError::io("open", &name, source))?;
-                match file.allocate(last.capacity) {
-                    // Truncating the tail freed space that may be in use by now. In that case, later writes
-                    // report a full disk.
-                    Err(error) if !is_out_of_space(&error) => {
-                        return Err(WalError::io("allocate", &name, error));
-                    }
-                    _ => {}
-                }
-                file
-            }
-            None => {
-                let (segment, file) =
-                    create_segment(&disk, &options, 1, SEGMENT_HEADER_BYTES as u64, 0, &mut Batch::default())
-                        .map_err(|error| match error {
-                            AppendError::Full => WalError::NoSpace { needed: min_free_bytes(&options) },
-                            AppendError::Fatal(error) => error,
-                        })?;
-                segments.push_back(segment);
-                file
-            }
+            let (segment, file) = create_first_segment(&disk, &options, 1)?;
+            (RecoveredLog { segments: vec![segment], ..RecoveredLog::default() }, Some(file))
+        } else {
+            let recovered = recover::recover(&disk, options.log_id)?;
+            let last = recovered.segments.last().expect("recovery returns a segment");
+            let file = match recovered.report.lost_end {
+                None => Some(reopen_segment(&*disk, options.log_id, last)?),
+                Some(_) if expect == OpenMode::Salvage => None,
+                Some(lost) => return Err(WalError::LostEnd(lost)),
+            };
+            (recovered, file)
         };
         let groups = recovered.groups;
         let wal = Self {
             disk,
             options,
-            segments,
+            segments: recovered.segments.into(),
             file,
             directory_compacted_index: groups.0.get(&DIRECTORY_GROUP).map_or(0, |group| group.compacted),
             groups,
@@ -266,12 +262,12 @@ impl Wal {
         let name = || segment_name(sequence);
         let bytes = batch.seal(SegmentCrc::new(self.options.log_id, sequence), end);
         let new_end = end + bytes.len() as u64;
-        match self.file.write_at(end, bytes) {
+        match self.file().write_at(end, bytes) {
             Ok(()) => {}
             Err(error) if is_out_of_space(&error) => {
                 // Part of the batch may have been written. It must not reappear after a crash, because the
                 // batch is rejected.
-                let undo = self.file.zero_from(end).and_then(|()| self.file.sync_data());
+                let undo = self.file().zero_from(end).and_then(|()| self.file().sync_data());
                 return Err(match undo {
                     Ok(()) => AppendError::Full,
                     Err(source) => AppendError::Fatal(WalError::io("undo a write to", &name(), source)),
@@ -293,7 +289,7 @@ impl Wal {
 
     fn sync(&mut self) -> io::Result<()> {
         planted_bug!(AckBeforeFsync => return Ok(()));
-        self.file.sync_data()
+        self.file().sync_data()
     }
 
     /// Starts a new segment with space for at least `needed_bytes`.
@@ -303,7 +299,8 @@ impl Wal {
         let (segment, file) =
             create_segment(&self.disk, &self.options, sequence, end, needed_bytes, &mut opening)?;
         self.segments.push_back(segment);
-        self.file = file;
+        self.file = Some(file);
+        mark_as_newest(&*self.disk, self.options.log_id, sequence).map_err(AppendError::Fatal)?;
         self.ends_with_mark = true;
         self.is_rotation_due = false;
         self.remove_compacted().map_err(AppendError::Fatal)
@@ -426,7 +423,7 @@ impl Wal {
             return self.rotate(needed_bytes);
         }
         // Undoing a rejected write released the segment's preallocated space, so allocate it again.
-        self.file.allocate(capacity).map_err(|error| {
+        self.file().allocate(capacity).map_err(|error| {
             to_append_error(error, |source| {
                 AppendError::Fatal(WalError::io("allocate", &segment_name(sequence), source))
             })
@@ -462,6 +459,10 @@ impl Wal {
 
     pub fn segment_count(&self) -> usize {
         self.segments.len()
+    }
+
+    fn file(&mut self) -> &mut dyn DiskFile {
+        self.file.as_deref_mut().expect("a read-only log is not written")
     }
 
     fn active(&self) -> &Segment {

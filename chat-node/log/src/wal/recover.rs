@@ -3,7 +3,7 @@
 //!
 //! A crash can leave two things behind:
 //!
-//! - A last segment with an unfinished header.
+//! - A last segment with an unfinished header. The marker file (`marker.rs`) never refers to such a segment.
 //! - Any subset of the sectors of the batch that was being written, at the end of the last segment.
 //!
 //! Everything before that batch was fsynced, so an invalid record there is corruption. The records that
@@ -17,19 +17,20 @@ use std::{io, ops::Range, sync::Arc};
 use chat_entry::planted_bug;
 
 use super::{
-    Record, RecordKind, RecoveryReport, Segment, WalDamage, WalError,
+    LossKind, LostEnd, Record, RecordKind, RecoveryReport, Segment, WalDamage, WalError,
     format::{
-        ALIGNMENT, DecodedRecord, HeaderError, SEGMENT_HEADER_BYTES, SegmentCrc, SegmentHeader,
-        decode_record, parse_segment_name, segment_name,
+        ALIGNMENT, DecodedRecord, HeaderError, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, SegmentCrc,
+        SegmentHeader, decode_record, parse_segment_name, segment_name,
     },
     groups::Groups,
+    marker,
 };
 use crate::disk::{Disk, is_out_of_space};
 
 /// The state of the write-ahead log, as recovered from its segment files.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RecoveredLog {
-    /// The recovered segments, oldest first. Empty if no log exists yet.
+    /// The recovered segments, oldest first. If all segments are lost, an empty placeholder.
     pub segments: Vec<Segment>,
     pub groups: Groups,
     pub report: RecoveryReport,
@@ -38,37 +39,67 @@ pub(super) struct RecoveredLog {
 }
 
 pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<RecoveredLog, WalError> {
-    let mut files = list_segments(disk)?;
-    let mut report = RecoveryReport::default();
-    let mut headers = Vec::new();
-    for (n, (sequence, length)) in files.iter().enumerate() {
-        let is_last = n + 1 == files.len();
-        match read_header(disk, log_id, *sequence, *length) {
-            Ok(header) => headers.push(header),
-            // The first segment cannot be unfinished, because it was completed before the log was first used.
-            Err(error @ WalError::Damaged { .. }) if is_last && n > 0 => {
-                if has_appended_batches(disk, log_id, *sequence)? {
-                    return Err(error);
-                }
-                // The crash came while this segment was being created; it never held a batch.
-                let file = segment_name(*sequence);
-                disk.remove(&file).map_err(|source| WalError::io("remove", &file, source))?;
-                report.removed_unfinished_segment = true;
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    files.truncate(headers.len());
-
-    let mut recovered =
-        RecoveredLog { segments: Vec::new(), groups: Groups::default(), report, ends_with_mark: false };
+    let mut recovered = RecoveredLog::default();
+    let headers = read_headers(disk, log_id, &mut recovered.report)?;
     for (n, header) in headers.iter().enumerate() {
         let file = segment_name(header.sequence);
         let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
         let expected_end = headers.get(n + 1).map(|next| next.previous_end);
         recovered.recover_segment(disk, header, &file, &bytes, expected_end)?;
     }
+    if let Some(LostEnd { sequence, .. }) = recovered.report.lost_end
+        && headers.is_empty()
+    {
+        recovered.segments.push(Segment::new(&SegmentHeader {
+            log_id,
+            sequence,
+            capacity: 0,
+            previous_end: 0,
+        }));
+    }
     Ok(recovered)
+}
+
+/// Returns the headers of the usable segments, oldest first. Removes an unfinished last segment, or adds the loss of
+/// the last segment to `report`.
+fn read_headers(
+    disk: &Arc<dyn Disk>,
+    log_id: u64,
+    report: &mut RecoveryReport,
+) -> Result<Vec<SegmentHeader>, WalError> {
+    let files = list_segments(disk)?;
+    let marked =
+        marker::read(&**disk, log_id).map_err(|source| WalError::io("list", "the data directory", source))?;
+    let last_present = files.last().map_or(0, |(sequence, _)| *sequence);
+    if last_present < marked {
+        report.lost_end = Some(LostEnd { sequence: marked, kind: LossKind::Missing });
+    }
+    let mut headers = Vec::new();
+    for (sequence, length) in files {
+        let is_newest = sequence == last_present.max(marked);
+        let file = segment_name(sequence);
+        match read_header(disk, log_id, sequence) {
+            Ok(header) if length >= header.capacity => headers.push(header),
+            // The length was on the disk before the header was written, so a crash cannot have shortened the file.
+            Ok(header) if is_newest => {
+                report.lost_end = Some(LostEnd { sequence, kind: LossKind::Truncated });
+                headers.push(header);
+            }
+            Ok(header) => return Err(WalError::Truncated { file, length, capacity: header.capacity }),
+            Err(WalError::Damaged { .. }) if is_newest && !has_appended_batches(disk, log_id, sequence)? => {
+                // A segment's predecessor is removed only after the segment is complete.
+                let was_complete = sequence == marked || headers.is_empty();
+                if was_complete {
+                    report.lost_end = Some(LostEnd { sequence, kind: LossKind::Erased });
+                } else {
+                    disk.remove(&file).map_err(|source| WalError::io("remove", &file, source))?;
+                    report.removed_unfinished_segment = true;
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(headers)
 }
 
 /// Removes a write-ahead log whose creation was interrupted. Fails if the log on the disk has already been
@@ -76,13 +107,9 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<RecoveredLog,
 pub(super) fn remove_unfinished_log(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
     for (n, (sequence, _)) in list_segments(disk)?.into_iter().enumerate() {
         let file = segment_name(sequence);
-        let bytes = disk
-            .read_range(&file, 0, SEGMENT_HEADER_BYTES)
-            .map_err(|source| WalError::io("read", &file, source))?;
-        let in_use = match SegmentHeader::decode(&bytes) {
-            Ok(header) => has_appended_batches(disk, header.log_id, sequence)?,
-            Err(_) => false,
-        };
+        let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
+        // A new log has only a header and a mark record. Anything else is data, even if it is damaged.
+        let in_use = bytes.iter().skip(SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES).any(|byte| *byte != 0);
         let is_initial_segment = n == 0 && sequence == 1;
         if in_use || !is_initial_segment {
             return Err(WalError::Unexpected { file });
@@ -107,12 +134,7 @@ fn list_segments(disk: &Arc<dyn Disk>) -> Result<Vec<(u64, u64)>, WalError> {
     Ok(segments)
 }
 
-fn read_header(
-    disk: &Arc<dyn Disk>,
-    log_id: u64,
-    sequence: u64,
-    length: u64,
-) -> Result<SegmentHeader, WalError> {
+fn read_header(disk: &Arc<dyn Disk>, log_id: u64, sequence: u64) -> Result<SegmentHeader, WalError> {
     let file = segment_name(sequence);
     let bytes = disk
         .read_range(&file, 0, SEGMENT_HEADER_BYTES)
@@ -129,11 +151,6 @@ fn read_header(
     }
     if header.sequence != sequence {
         return Err(WalError::Misnamed { file, sequence: header.sequence });
-    }
-    // The length was on the disk before the header was written, so a crash cannot have shortened
-    // the file.
-    if length < header.capacity {
-        return Err(WalError::Truncated { file, length, capacity: header.capacity });
     }
     Ok(header)
 }
@@ -178,6 +195,9 @@ impl RecoveredLog {
                 break;
             }
             if found.next_offset > bytes.len() {
+                if self.report.lost_end.is_some() {
+                    break;
+                }
                 let what = WalDamage::EndsWithinRecord;
                 return Err(WalError::Damaged { file: file.to_owned(), offset: offset as u64, what });
             }
@@ -240,6 +260,9 @@ impl RecoveredLog {
         if damaged && !planted_bug!(TruncateOnAnyReadError) {
             let what = WalDamage::InvalidRecordBeforeValid;
             return Err(WalError::Damaged { file: file.to_owned(), offset: end as u64, what });
+        }
+        if self.report.lost_end.is_some() {
+            return Ok(());
         }
         let torn = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).saturating_sub(end));
         let repair_and_sync = || -> io::Result<()> {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 use super::{
     AppendError, Batch, Record, RecordKind, WalError, WalOptions,
     format::{SEGMENT_HEADER_BYTES, SegmentCrc, SegmentHeader, segment_name},
+    marker,
 };
 use crate::disk::{Disk, DiskFile, is_out_of_space};
 
@@ -63,7 +64,7 @@ pub(super) fn is_short_of_space(
 }
 
 /// Returns the minimum free disk space needed to create a log, in bytes.
-pub(super) fn min_free_bytes(options: &WalOptions) -> u64 {
+fn min_free_bytes(options: &WalOptions) -> u64 {
     let sizes = EffectiveSizes::for_disk(0, options);
     sizes.segment + sizes.reserve
 }
@@ -187,6 +188,41 @@ pub(super) fn create_segment(
     let mut segment = Segment::new(&header);
     segment.end = bytes.len() as u64;
     Ok((segment, file))
+}
+
+/// Creates the only segment of a log.
+pub(super) fn create_first_segment(
+    disk: &Arc<dyn Disk>,
+    options: &WalOptions,
+    sequence: u64,
+) -> Result<(Segment, Box<dyn DiskFile>), WalError> {
+    let created =
+        create_segment(disk, options, sequence, SEGMENT_HEADER_BYTES as u64, 0, &mut Batch::default());
+    created.map_err(|error| match error {
+        AppendError::Full => WalError::NoSpace { needed: min_free_bytes(options) },
+        AppendError::Fatal(error) => error,
+    })
+}
+
+/// Opens the last segment of a recovered log for writing.
+pub(super) fn reopen_segment(
+    disk: &dyn Disk,
+    log_id: u64,
+    last: &Segment,
+) -> Result<Box<dyn DiskFile>, WalError> {
+    let name = segment_name(last.sequence);
+    let mut file = disk.open(&name).map_err(|source| WalError::io("open", &name, source))?;
+    mark_as_newest(disk, log_id, last.sequence)?;
+    match file.allocate(last.capacity) {
+        // Truncating the tail freed space that may be in use by now. In that case, later writes report a full disk.
+        Err(error) if !is_out_of_space(&error) => Err(WalError::io("allocate", &name, error)),
+        _ => Ok(file),
+    }
+}
+
+pub(super) fn mark_as_newest(disk: &dyn Disk, log_id: u64, sequence: u64) -> Result<(), WalError> {
+    marker::write(disk, log_id, sequence)
+        .map_err(|source| WalError::io("create the marker of", &segment_name(sequence), source))
 }
 
 pub(super) fn to_append_error(error: io::Error, other: impl FnOnce(io::Error) -> AppendError) -> AppendError {

@@ -217,6 +217,7 @@ impl Control {
             tolerate: node.tolerated_failures(),
             loss: node.quorum_loss().map(Box::new),
             history: node.stored_history().map(Box::new),
+            diverged: node.divergence.has_diverged(),
         }
     }
 }

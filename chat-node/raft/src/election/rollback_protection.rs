@@ -75,6 +75,13 @@ impl AckTracker {
         Self { acked_by_member: Mutex::default(), acked_before_start: watch::Sender::new(None), is_new }
     }
 
+    /// Releases the requests that wait for an aborted startup query. They would keep the data directory locked.
+    ///
+    /// Call this only when the member no longer takes part in Raft.
+    pub(crate) fn cancel_query(&self) {
+        self.acked_before_start.send_replace(Some(Vec::new()));
+    }
+
     /// Waits until this member has adopted the latest Raft terms that its peers reported at startup. It must
     /// not respond to a leader before then.
     ///
@@ -198,7 +205,10 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
         }
     }
     node.update_peer_addresses();
-    let PeerReports { known_acked, possibly_acked: mut before, mut terms } = node.query_acknowledged().await;
+    // The comparison is sent first, so that a peer with a conflicting log rejects the query. This member would
+    // otherwise wait for entries that it can never accept.
+    let ((), reports) = join(node.compare_all_logs(), node.query_acknowledged()).await;
+    let PeerReports { known_acked, possibly_acked: mut before, mut terms } = reports;
     planted_bug!(VoteWithStaleDisk => before.clear());
     planted_bug!(StaleTermKept => terms.clear());
     join_all(node.groups.iter().zip(terms).map(|(group, term)| advance_to_term(group, term))).await;

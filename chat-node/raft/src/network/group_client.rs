@@ -19,6 +19,7 @@ use openraft::{
 };
 
 use crate::{
+    divergence::{conflict_response, tracker::DivergenceTracker},
     election::heartbeats::HEARTBEAT_INTERVAL,
     network::{
         messages::{Request, Response, decode, encode},
@@ -43,18 +44,20 @@ pub struct Network {
     store: SnapshotStore,
     threads: Arc<dyn Threads>,
     pacing: AppendPacer,
+    divergence: Arc<DivergenceTracker>,
 }
 
 impl Network {
-    pub fn new(
+    pub(crate) fn new(
         group: u16,
         me: MemberId,
         peers: Peers,
         store: SnapshotStore,
         threads: Arc<dyn Threads>,
         pacing: AppendPacer,
+        divergence: Arc<DivergenceTracker>,
     ) -> Self {
-        Self { group, me: me.0, peers, store, threads, pacing }
+        Self { group, me: me.0, peers, store, threads, pacing, divergence }
     }
 }
 
@@ -70,6 +73,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             store: self.store.clone(),
             threads: Arc::clone(&self.threads),
             pacing: self.pacing.clone(),
+            divergence: Arc::clone(&self.divergence),
         }
     }
 }
@@ -83,6 +87,7 @@ pub struct GroupClient {
     store: SnapshotStore,
     threads: Arc<dyn Threads>,
     pacing: AppendPacer,
+    divergence: Arc<DivergenceTracker>,
 }
 
 impl GroupClient {
@@ -94,9 +99,11 @@ impl GroupClient {
         rpc: RPCTypes,
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RPCError<TypeConfig>>> + Send + use<> {
-        let answer = self.peers.call(self.target, encode(request), timeout);
+        let may_send = !self.divergence.is_in_conflict_with(self.target);
+        let answer = may_send.then(|| self.peers.call(self.target, encode(request), timeout));
         let (id, target) = (self.me, self.target.0);
         async move {
+            let Some(answer) = answer else { return Ok(conflict_response()) };
             match answer.await {
                 Ok(bytes) => decode(&bytes).map_err(|error| network_error(&error.to_string())),
                 Err(error) => Err(to_rpc_error(&error, rpc, id, target, timeout)),

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     network::wire::{AppendRequest, AppendResponse, TransferLeaderRequest, Vote, VoteRequest, VoteResponse},
+    storage::landmarks::Landmark,
     types::PeerNode,
 };
 
@@ -79,6 +80,10 @@ pub enum Request {
     /// Like [`Self::Append`], but the receiver may postpone its fsync and its response until a later append
     /// arrives.
     LazyAppend(u16, AppendRequest),
+    /// Asks the receiver to compare its committed logs with the sender's logs, which are indexed by shard ID.
+    ///
+    /// The request needs no feature level. Versions before 0.7.0 respond with [`Response::Failed`].
+    CompareLogs(Vec<LogSummary>),
 }
 
 /// The response to a [`Request`].
@@ -129,6 +134,18 @@ pub enum Response {
     Catalog(Option<ChunkRef>),
     ChunkBytes(Bytes),
     HistoryInventory(HistoryInventory),
+    /// The response to [`Request::CompareLogs`]: the responding node's logs, and the conflicts that it has found.
+    LogsCompared {
+        logs: Vec<LogSummary>,
+        conflicting_shards: BTreeSet<u16>,
+    },
+}
+
+/// Describes the committed part of a shard's Raft log on one member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LogSummary {
+    pub voters: BTreeSet<u64>,
+    pub landmarks: Vec<Landmark>,
 }
 
 /// An instruction from a shard's leader that tells one member whether to keep or delete the shard's message

@@ -14,6 +14,7 @@ use openraft::{
 use tokio::time;
 
 use crate::{
+    divergence::conflict_response,
     network::{
         messages::{
             Announcement, Heartbeat, JoinResponse, LogEnd, PeerRejection, Request, Response, SnapshotOffer,
@@ -69,6 +70,12 @@ impl Node {
     pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Response {
         if matches!(request, Request::Append(..) | Request::LazyAppend(..) | Request::InstallSnapshot(..)) {
             self.acknowledged.wait_for_peer_terms().await;
+        }
+        // A conflicting peer needs these requests to find the other members, and to learn which side has a majority.
+        let resolves_conflict = matches!(request, Request::CompareLogs(_) | Request::Announce(_));
+        if self.divergence.has_diverged() || (!resolves_conflict && self.divergence.is_in_conflict_with(from))
+        {
+            return conflict_response();
         }
         match request {
             Request::Append(group, append) => self.handle_append(from, group, append, Urgency::Prompt).await,
@@ -143,6 +150,7 @@ impl Node {
                 self.handle_holdings_request(is_split, directives)
             }
             Request::GetAcknowledged => self.handle_acknowledged_request(from),
+            Request::CompareLogs(logs) => self.handle_compare_logs(from, &logs),
             Request::GetTime => Response::Time(self.settings.clock.now_ms()),
             Request::GetLogEnds => Response::LogEnds(self.log_ends()),
             Request::MakeSoleVoter(shard) => match self.find_group(shard) {
@@ -169,6 +177,9 @@ impl Node {
             (Err(failed), _) => return failed,
             (_, Err(reason)) => return Response::Failed(reason.to_string()),
         };
+        if group.conflicts_with_append(&rpc) {
+            return self.reject_conflicting(from);
+        }
         group.leader_history.record_leader(from.0, self.now());
         if urgency == Urgency::Prompt || !rpc.entries.is_empty() {
             group.log.record_incoming_append(rpc.last_log_id(), urgency);
@@ -385,6 +396,9 @@ impl Node {
     }
 
     async fn handle_snapshot_offer(&self, from: MemberId, shard: ShardId, offer: SnapshotOffer) -> Response {
+        if self.group(shard).is_some_and(|group| group.conflicts_with_snapshot(&offer)) {
+            return self.reject_conflicting(from);
+        }
         let receiving = async {
             let skip = if offered_catalog(&offer).is_some() {
                 self.history_to_skip(shard).await?
@@ -414,13 +428,14 @@ impl Node {
             Ok(arrived) => arrived,
             Err(reason) => return Response::Failed(reason.to_string()),
         };
+        group.state_machine.add_landmarks(&last_included.landmarks);
         let installed = group.raft.install_full_snapshot(vote, to_raft_snapshot(index, last_included)).await;
         or_failed(installed.map(|SnapshotResponse { vote, .. }| Response::SnapshotInstalled(vote.into())))
     }
 }
 
 fn to_raft_snapshot(index: Index, last_included: LastIncluded) -> SnapshotOf<TypeConfig, StoredSnapshot> {
-    let LastIncluded { last, membership } = last_included;
+    let LastIncluded { last, membership, .. } = last_included;
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: membership };
     SnapshotOf::<TypeConfig, StoredSnapshot> { meta, snapshot: StoredSnapshot(index) }
 }

@@ -33,6 +33,7 @@ use tokio::{
 };
 
 use crate::{
+    divergence::tracker::DivergenceTracker,
     election::{
         leader_history::LeaderHistory,
         rollback_protection::AckTracker,
@@ -121,6 +122,7 @@ pub struct Node {
     pub(crate) unsafe_recovery: UnsafeRecoveryTracker,
     pub(crate) room_clock: ClockCorrection,
     pub(crate) acknowledged: AckTracker,
+    pub(crate) divergence: Arc<DivergenceTracker>,
     pub(crate) timer: Timer,
     pub(crate) purges: PendingPurges,
     /// Whether the node is shutting down, and so must not become leader again.
@@ -146,6 +148,8 @@ impl Node {
         let (me, store) = (data_dir.identity.member, data_dir.store.clone());
         let unsafe_recovery =
             UnsafeRecoveryTracker::new(data_dir.identity.clone(), Arc::clone(data_dir.disk()));
+        let divergence = DivergenceTracker::load(Arc::clone(data_dir.disk()), cluster, me);
+        let divergence = Arc::new(divergence.map_err(|error| StartError::List { error })?);
         let (opened, recovered) = data_dir.into_parts();
         let history = split_history::SplitHistoryState::load(
             &store,
@@ -170,6 +174,7 @@ impl Node {
                 store.clone(),
                 Arc::clone(&settings.threads),
                 log.pacing.clone(),
+                Arc::clone(&divergence),
             );
             let raft = start_group(group, me, log.clone(), &state_machine, network)
                 .await
@@ -199,6 +204,7 @@ impl Node {
             history: Arc::new(Mutex::new(history)),
             unsafe_recovery,
             room_clock: ClockCorrection::default(),
+            divergence,
             timer: Timer::new(),
             purges: PendingPurges::default(),
             shutting_down: AtomicBool::new(false),
@@ -472,6 +478,8 @@ fn restore_state_machine(
 pub enum StartError {
     #[error("cannot read the catalog of shard {shard}: {error}")]
     Catalog { shard: ShardId, error: ChunkError },
+    #[error("cannot list the data directory: {error}")]
+    List { error: io::Error },
     #[error("cannot start the storage thread: {error}")]
     Thread { error: io::Error },
     #[error("cannot start the Raft group of shard {group}: {error}")]

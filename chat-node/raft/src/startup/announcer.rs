@@ -11,6 +11,7 @@ use tokio::time;
 
 use super::RETRY_INTERVAL;
 use crate::{
+    divergence::Diverged,
     network::{
         error::RpcError,
         messages::{Announcement, JoinResponse, PeerRejection, Request, Response, decode, encode},
@@ -30,7 +31,8 @@ const MAX_CONCURRENT_JOIN_REQUESTS: usize = 4;
 
 /// The reason why a request to join the room failed.
 pub(super) enum JoinError {
-    Removed,
+    /// The leader at this address does not count this node as a member.
+    Removed { leader_address: String },
     /// No node accepted the join request. Contains the rejection or the last error, unless no node responded.
     NotAdmitted(Option<JoinFailure>),
 }
@@ -63,10 +65,12 @@ pub(super) async fn request_join(
         let ask = |node| tokio::spawn(send_join_request(peers.clone(), node, request.clone()));
         let mut answers = nodes.map(ask).buffer_unordered(MAX_CONCURRENT_JOIN_REQUESTS);
         while let Some(answer) = answers.next().await {
-            let Ok(Some(answer)) = answer else { continue };
+            let Ok(Some((leader_address, answer))) = answer else { continue };
             match answer {
                 Ok(Response::Welcome(welcome)) => return Ok(welcome),
-                Ok(Response::Rejected(PeerRejection::Removed)) => return Err(JoinError::Removed),
+                Ok(Response::Rejected(PeerRejection::Removed)) => {
+                    return Err(JoinError::Removed { leader_address });
+                }
                 Ok(Response::Rejected(PeerRejection::Other(reason))) => {
                     refusal = Some(JoinFailure::Rejected(reason));
                 }
@@ -79,21 +83,22 @@ pub(super) async fn request_join(
     Err(JoinError::NotAdmitted(refusal.or(last_error)))
 }
 
-/// Sends a join request and follows redirects. Returns `None` if that leads to no reachable node.
+/// Sends a join request and follows redirects. Returns the last address and its response, or `None` if that
+/// node is unreachable.
 async fn send_join_request(
     peers: Peers,
     mut address: String,
     request: Bytes,
-) -> Option<Result<Response, RpcError>> {
+) -> Option<(String, Result<Response, RpcError>)> {
     // A follower redirects to the leader's address, which may be outdated.
     for _ in 0..3 {
         match peers.call_address(&address, request.clone(), REQUEST_TIMEOUT).await {
             Ok((_, body)) => match decode(&body) {
                 Ok(Response::Redirect(leader)) => address = leader,
-                answer => return Some(answer.map_err(RpcError::from)),
+                answer => return Some((address, answer.map_err(RpcError::from))),
             },
             Err(CallError::Unreachable(_)) => break,
-            Err(error) => return Some(Err(error.into())),
+            Err(error) => return Some((address, Err(error.into()))),
         }
     }
     None
@@ -131,7 +136,12 @@ impl Announcer {
         }
         let welcome = match self.announce_to_leader(&announcement).await {
             Some(welcome) => welcome,
-            None => request_join(&node.peers, &self.peer_addresses(), &announcement).await?,
+            None => match request_join(&node.peers, &self.peer_addresses(), &announcement).await {
+                Err(JoinError::Removed { leader_address }) => {
+                    return Err(self.verify_removal(leader_address, &announcement).await);
+                }
+                result => result?,
+            },
         };
         if !node.directory().is_confirmed_leader(node.me.0) {
             node.failure_detector().update_from_leader(welcome.live_members);
@@ -142,6 +152,28 @@ impl Announcer {
             }
         }
         Ok(())
+    }
+
+    /// Returns [`JoinError::Removed`] only if the leader that reported the removal has this member's committed
+    /// entries. A removed member deletes its log, and a leader whose disk was rolled back may never have known it.
+    async fn verify_removal(&self, leader_address: String, announcement: &Announcement) -> JoinError {
+        let call = async |request: Request| {
+            let called =
+                self.node.peers.call_address(&leader_address, encode(&request), REQUEST_TIMEOUT).await;
+            called.ok().and_then(|(leader, body)| Some((leader, decode::<Response>(&body).ok()?)))
+        };
+        let is_verified = match call(Request::CompareLogs(self.node.log_summaries())).await {
+            Some((leader, Response::LogsCompared { logs, conflicting_shards })) => {
+                self.node.finish_comparison(leader.0, &logs, conflicting_shards)
+            }
+            // The node has just stopped leading, or it runs an older version and can only repeat its response.
+            Some(_) => {
+                let repeated = call(Request::Announce(announcement.clone())).await;
+                matches!(repeated, Some((_, Response::Rejected(PeerRejection::Removed))))
+            }
+            None => false,
+        };
+        if is_verified { JoinError::Removed { leader_address } } else { JoinError::NotAdmitted(None) }
     }
 
     /// Sends the announcement to the Raft leader of shard 0, and returns the response. Returns `None` unless
@@ -215,6 +247,9 @@ impl Announcer {
     pub(super) async fn run(self) -> Cause {
         loop {
             self.node.timer.sleep_aligned(ANNOUNCE_INTERVAL).await;
+            if self.node.divergence.has_diverged() {
+                return Diverged.into();
+            }
             if let Some(reason) = self.node.fatal_group_error() {
                 return reason.into();
             }
@@ -228,7 +263,7 @@ impl Announcer {
             }
             self.node.update_peer_addresses();
             match self.announce().await {
-                Err(JoinError::Removed) => return StopReason::Removed.into(),
+                Err(JoinError::Removed { .. }) => return StopReason::Removed.into(),
                 Ok(()) | Err(JoinError::NotAdmitted(_)) => {}
             }
         }

@@ -33,6 +33,7 @@ use self::{
 };
 use crate::{
     admin::{BootstrapRequest, MembershipError, control::Control},
+    divergence::{Diverged, LogConflict, run_log_comparisons},
     election::{
         fast_election::run_fast_elections, leader_changes::record_leader_changes,
         rollback_protection::track_acknowledged, timer::run_timer,
@@ -283,6 +284,7 @@ impl Startup<'_> {
             self.control.set_waiting(member, Some(cluster));
             server_task.shutdown().await;
             node.shut_down().await;
+            node.acknowledged.cancel_query();
             if let StartupInterruption::Removed { unreplicated_shards } = &mut interruption {
                 // Ask only after this node has stopped responding. Otherwise, two removed members that return
                 // at the same time could each rely on the other's copy.
@@ -437,7 +439,7 @@ impl Startup<'_> {
                         tracing::info!(%member, %cluster, "the room admitted this node");
                         return Ok(cluster);
                     }
-                    Err(JoinError::Removed) => return Err(StartupInterruption::Removed { unreplicated_shards: Vec::new() }),
+                    Err(JoinError::Removed { .. }) => return Err(StartupInterruption::Removed { unreplicated_shards: Vec::new() }),
                     Err(JoinError::NotAdmitted(None)) => {
                         (self.on_wait)(format!("waiting for {waiting_for}"));
                     }
@@ -481,13 +483,13 @@ impl Startup<'_> {
         let node = &announcer.node;
         elect_if_sole_voter(node).await;
         let mut tasks = spawn_background_tasks(node);
-        loop {
+        while !node.divergence.has_diverged() {
             if node.unsafe_recovery.is_persisted() {
                 return Err(StartupInterruption::UnsafeRecovery);
             }
             node.update_peer_addresses();
             let announced = announcer.announce().await;
-            if matches!(announced, Err(JoinError::Removed)) {
+            if matches!(announced, Err(JoinError::Removed { .. })) {
                 return Err(StartupInterruption::Removed { unreplicated_shards: Vec::new() });
             }
             let wait_reason = if let Some(reason) = node.peers.superseded_reason() {
@@ -496,19 +498,41 @@ impl Startup<'_> {
                 }
                 reason.to_string()
             } else if let Err(reason) = try_catch_up(node, announced).await {
-                reason.to_string()
+                if node.divergence.has_conflicts() { LogConflict.to_string() } else { reason.to_string() }
             } else {
                 announcer.wait_until_address_recorded().await;
                 // This member and others that have come back may form a quorum of an abandoned cluster. If
                 // so, any member of the new cluster reports that when it is contacted.
                 announcer.contact_all_peers().await;
-                if node.peers.superseded_reason().is_some() {
+                node.acknowledged.wait_for_peer_terms().await;
+                if node.peers.superseded_reason().is_some() || node.divergence.has_diverged() {
                     continue;
                 }
                 tasks.detach_all();
                 return Ok(());
             };
             (self.on_wait)(wait_reason);
+            time::sleep(RETRY_INTERVAL).await;
+        }
+        tasks.shutdown().await;
+        node.acknowledged.cancel_query();
+        self.wait_for_unsafe_recovery(node).await;
+        Err(StartupInterruption::UnsafeRecovery)
+    }
+
+    /// Keeps a diverged member idle until an administrator chooses to continue the room with its data.
+    async fn wait_for_unsafe_recovery(&self, node: &Arc<Node>) {
+        tracing::error!("{Diverged}");
+        (self.on_wait)(Diverged.to_string());
+        let mut tasks = JoinSet::new();
+        tasks.spawn(run_timer(Arc::clone(node)));
+        tasks.spawn(run_unsafe_recovery(Arc::clone(node)));
+        for group in &node.groups {
+            // The recovery requires this member to lead the shards in which it is the only voter.
+            group.raft.runtime_config().elect(true);
+        }
+        while !node.unsafe_recovery.is_persisted() {
+            node.update_peer_addresses();
             time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -545,6 +569,7 @@ fn spawn_background_tasks(node: &Arc<Node>) -> JoinSet<()> {
     tasks.spawn(run_history_exchange(Arc::clone(node)));
     tasks.spawn(run_fast_elections(Arc::downgrade(node)));
     tasks.spawn(record_leader_changes(Arc::clone(node)));
+    tasks.spawn(run_log_comparisons(Arc::clone(node)));
     tasks.spawn(compare_clocks(Arc::clone(node)));
     tasks.spawn(track_acknowledged(Arc::clone(node)));
     tasks.spawn(run_unsafe_recovery(Arc::clone(node)));

@@ -6,6 +6,7 @@
 pub mod data_dir;
 pub mod group_log;
 pub mod journal;
+pub mod landmarks;
 pub(crate) mod purge;
 pub mod record;
 pub mod state_machine;

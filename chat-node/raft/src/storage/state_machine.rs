@@ -31,7 +31,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::{
-    storage::record::log_id,
+    storage::{
+        landmarks::{Landmark, Landmarks},
+        record::log_id,
+    },
     types::{AppliedIndex, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
@@ -57,6 +60,7 @@ struct State {
     /// The applied entries that have not been compacted yet, in order and without gaps.
     entries: VecDeque<AppliedEntry>,
     snapshot: Option<LatestSnapshot>,
+    landmarks: Landmarks,
 }
 
 #[derive(Debug)]
@@ -65,6 +69,12 @@ struct AppliedEntry {
     log_id: LogId,
     time_ms: u64,
     payload: Bytes,
+}
+
+impl AppliedEntry {
+    fn landmark(&self) -> Landmark {
+        Landmark { time_ms: Some(self.time_ms), ..self.log_id.into() }
+    }
 }
 
 /// The position of the shard's latest snapshot.
@@ -80,9 +90,17 @@ struct LatestSnapshot {
 pub struct LastIncluded {
     pub last: LogId,
     pub membership: StoredMembership,
+    /// The landmarks up to `last`. They are encoded after the other fields, where versions before 0.7.0 ignore them.
+    #[serde(skip)]
+    pub landmarks: Vec<Landmark>,
 }
 
 impl LastIncluded {
+    /// Creates a position without landmarks.
+    pub fn new(last: LogId, membership: StoredMembership) -> Self {
+        Self { last, membership, landmarks: Vec::new() }
+    }
+
     /// Decodes the Raft log position from a snapshot's metadata.
     ///
     /// A snapshot written without Raft, by a standalone node, has no such metadata. The position is then
@@ -90,13 +108,19 @@ impl LastIncluded {
     pub fn from_snapshot(snapshot: &Snapshot) -> Result<Self, postcard::Error> {
         if snapshot.log_metadata.is_empty() {
             let last = log_id(0, snapshot.meta.index.0.saturating_sub(1));
-            return Ok(Self { last, membership: StoredMembership::default() });
+            return Ok(Self::new(last, StoredMembership::default()));
         }
-        postcard::from_bytes(&snapshot.log_metadata)
+        Self::decode(&snapshot.log_metadata)
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
+        let (position, rest) = postcard::take_from_bytes(bytes)?;
+        let landmarks = if rest.is_empty() { Vec::new() } else { postcard::from_bytes(rest)? };
+        Ok(Self { landmarks, ..position })
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("writing to memory does not fail")
+        postcard::to_allocvec(&(self, &self.landmarks)).expect("writing to memory does not fail")
     }
 
     fn meta(&self) -> SnapshotMeta {
@@ -169,7 +193,11 @@ impl StateMachine {
         let last = state.entries.iter().rfind(|applied| applied.index == index)?.log_id;
         let membership =
             state.memberships.iter().rfind(|membership| *membership.log_id() <= Some(last)).cloned();
-        Some(LastIncluded { last, membership: membership.unwrap_or_default() })
+        Some(LastIncluded {
+            last,
+            membership: membership.unwrap_or_default(),
+            landmarks: state.landmarks.up_to(last.index),
+        })
     }
 
     /// Returns the position that a snapshot taken now would have: the index of the shard's last applied
@@ -177,7 +205,31 @@ impl StateMachine {
     pub fn last_included(&self) -> Option<(Index, LastIncluded)> {
         let state = self.state();
         let membership = state.memberships.last().cloned().unwrap_or_default();
-        Some((state.last_index, LastIncluded { last: state.applied?, membership }))
+        let last = state.applied?;
+        Some((
+            state.last_index,
+            LastIncluded { last, membership, landmarks: state.landmarks.up_to(last.index) },
+        ))
+    }
+
+    /// Returns the landmarks of the committed log, followed by its last entries.
+    pub(crate) fn landmarks(&self) -> Vec<Landmark> {
+        let state = self.state();
+        let mut landmarks = state.landmarks.up_to(u64::MAX);
+        landmarks.extend(state.entries.back().map(AppliedEntry::landmark));
+        landmarks.extend(state.applied.map(Landmark::from));
+        landmarks
+    }
+
+    /// Adds the landmarks of a snapshot from a peer.
+    pub(crate) fn add_landmarks(&self, landmarks: &[Landmark]) {
+        self.state().add_landmarks(landmarks);
+    }
+
+    /// Returns whether any of `others` cannot be in the same log as the entries that this node has applied.
+    pub(crate) fn conflicts_with(&self, others: impl IntoIterator<Item = Landmark>) -> bool {
+        let state = self.state();
+        others.into_iter().any(|other| state.conflicts_with(other))
     }
 
     /// Returns whether the last applied entry is internal to Raft (a blank or membership entry) and is not
@@ -205,6 +257,26 @@ impl StateMachine {
 }
 
 impl State {
+    fn add_landmarks(&mut self, landmarks: &[Landmark]) {
+        for landmark in landmarks {
+            self.landmarks.record(*landmark);
+        }
+    }
+
+    fn conflicts_with(&self, other: Landmark) -> bool {
+        let Some(applied) = self.applied.map(Landmark::from) else { return false };
+        if other.index > applied.index {
+            return applied.conflicts_with(other);
+        }
+        let at = self.entries.partition_point(|entry| entry.log_id.index < other.index);
+        let retained = self.entries.get(at).map(AppliedEntry::landmark);
+        self.landmarks
+            .around(other.index)
+            .chain(retained)
+            .chain([applied])
+            .any(|own| own.conflicts_with(other))
+    }
+
     fn first_index(&self) -> Index {
         self.entries.front().map_or(Index(self.last_index.0 + 1), |applied| applied.index)
     }
@@ -215,6 +287,7 @@ impl State {
         self.memberships = vec![last_included.membership.clone()];
         self.last_index = index;
         self.entries.clear();
+        self.add_landmarks(&last_included.landmarks);
         self.snapshot = Some(LatestSnapshot { index, last_included });
     }
 
@@ -228,6 +301,7 @@ impl State {
     fn apply(&mut self, entry: crate::types::Entry) -> AppliedIndex {
         let log_id = entry.log_id();
         self.applied = Some(log_id);
+        self.landmarks.record(Landmark::from(&entry));
         match entry.payload {
             EntryPayload::Blank => AppliedIndex(None),
             EntryPayload::Membership(membership) => {
@@ -284,7 +358,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut state = self.state();
         // At startup, Raft installs the snapshot that the state machine was created from, which is skipped.
         if state.applied < Some(last) {
-            state.reset_to(index, LastIncluded { last, membership: meta.last_membership.clone() });
+            state.reset_to(index, LastIncluded::new(last, meta.last_membership.clone()));
             self.applied_notify.notify_one();
         }
         Ok(())

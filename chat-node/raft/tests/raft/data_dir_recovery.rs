@@ -200,7 +200,34 @@ fn a_clock_that_is_behind_does_not_repeat_a_lineage() {
         chat_entry::entry::find_new_lineage(&entry.proposals)
     };
     assert_eq!(start(1_800_000_000_000), Some(Lineage(1_800_000_000)));
-    assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
+    assert_eq!(start(1_799_999_990_000), Some(Lineage(1_800_000_001)));
+}
+
+#[test]
+fn a_repeated_unsafe_recovery_starts_another_lineage_after_a_clock_jump() {
+    let (member, now_ms) = (MemberId(7), 1_800_000_000_000);
+    let tomorrow = FIRST.after_unsafe_recovery(member, now_ms + 86_400_000);
+    let lineage_at = |now_ms| tomorrow.after_unsafe_recovery(member, now_ms).lineage();
+    assert_ne!(lineage_at(now_ms), lineage_at(now_ms + 8_000));
+}
+
+#[test]
+fn a_damaged_snapshot_is_kept_if_the_log_cannot_replace_it() {
+    let disk = bootstrapped_disk([vec![], vec![]]);
+    for index in [5, 9] {
+        let meta = SnapshotMeta {
+            shard: ShardId(1),
+            lineage: Lineage(0),
+            index: Index(index),
+            position: Position(0),
+        };
+        SnapshotStore::new(Arc::new(disk.clone())).save(&NewSnapshot::new(meta, Vec::new())).expect("saved");
+    }
+    open(&disk).expect("the log is purged up to the newest snapshot");
+    let newest = "snapshot-00001-00000000000000000009";
+    disk.flip_bit(newest, 0);
+    assert!(open(&disk).is_err_and(|error| error.contains(newest)));
+    disk.read(newest).expect("the only copy of its entries is kept");
 }
 
 /// Simulates a power failure after a received snapshot was saved, but before the log was updated.
@@ -212,7 +239,7 @@ fn a_log_that_differs_from_the_snapshot_is_dropped() {
         ("the log has its last entry", log_id(3, 2), true),
     ] {
         let disk = bootstrapped_disk([vec![], vec![text("a"), text("b"), text("c")]]);
-        let place = LastIncluded { last, membership: StoredMembership::default() };
+        let place = LastIncluded::new(last, StoredMembership::default());
         let (index, position) = (Index(last.index), Position(0));
         let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position };
         let snapshot = NewSnapshot { log_metadata: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };

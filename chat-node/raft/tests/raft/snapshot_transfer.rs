@@ -34,7 +34,7 @@ fn store() -> SnapshotStore {
 
 /// Saves a snapshot that covers the entries up to `index`.
 fn save(store: &SnapshotStore, index: u64) {
-    let place = LastIncluded { last: log_id(3, index + 1), membership: StoredMembership::default() };
+    let place = LastIncluded::new(log_id(3, index + 1), StoredMembership::default());
     let chunk = NewChunk { first: Position(index), last: Position(index), bytes: vec![7; 600_000] };
     let new = NewSnapshot {
         meta: SnapshotMeta {
@@ -112,7 +112,7 @@ async fn an_older_snapshot_does_not_replace_a_newer_one() {
 #[tokio::test]
 async fn a_slow_disk_receives_a_large_state() {
     let leader = store();
-    let place = LastIncluded { last: log_id(3, 11), membership: StoredMembership::default() };
+    let place = LastIncluded::new(log_id(3, 11), StoredMembership::default());
     let meta =
         SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index: Index(10), position: Position(10) };
     let new = NewSnapshot { log_metadata: place.encode(), ..NewSnapshot::new(meta, vec![0; 100_000_000]) };
@@ -165,7 +165,7 @@ async fn a_received_snapshot_stays_intact_while_the_node_saves_its_own() {
             return;
         }
         save_concurrently(move || {
-            let place = LastIncluded { last: log_id(3, 16), membership: StoredMembership::default() };
+            let place = LastIncluded::new(log_id(3, 16), StoredMembership::default());
             let (index, position) = (Index(15), Position(15));
             let meta = SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index, position };
             let new = NewSnapshot { log_metadata: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
+mod lost_end;
 mod space;
 
-use super::{format::SegmentHeader, *};
+use super::{
+    format::{SEGMENT_HEADER_BYTES, SegmentHeader},
+    *,
+};
 use crate::{
     disk::memory::{MemoryDisk, WriteLoss},
     random::SplitMix64,
@@ -135,7 +139,8 @@ fn every_bit_flip_is_detected_or_harmless() {
     }
     wal.write_mark().expect("space");
     let expected = sample_batches(12).concat();
-    let files: Vec<_> = Disk::list(&before).expect("files");
+    let mut files = Disk::list(&before).expect("files");
+    files.retain(|file| file.length > 0);
     let mut random = SplitMix64::new(7);
     let mut refused = 0;
     for _ in 0..1000 {
@@ -196,10 +201,9 @@ fn truncated_missing_and_foreign_segments_are_rejected() {
     for records in sample_batches(12) {
         append(&mut wal, &records).expect("space");
     }
-    let names: Vec<_> = Disk::list(&before).expect("files").into_iter().map(|file| file.name).collect();
-    let last = names.last().expect("segments").clone();
+    let names: Vec<_> = (1..wal.end().sequence).map(segment_name).collect();
 
-    for name in [&names[1], &last] {
+    for name in &names {
         for keep in [64, 100, 2000, 4095] {
             let disk = before.copy();
             let mut bytes = disk.read(name).expect("a segment");

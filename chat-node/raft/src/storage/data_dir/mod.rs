@@ -8,11 +8,15 @@ use std::{
 
 use chat_entry::ids::ShardId;
 use chat_log::{
+    cause::Cause,
     data_files::is_data_file,
     disk::{DirectoryLock, Disk},
     identity::{ClusterId, Identity, IdentityError},
     snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore},
-    wal::{AppendError, Batch, OpenMode, RecordKind, RecoveryReport, SpacePolicy, Wal, WalError, WalOptions},
+    wal::{
+        AppendError, Batch, LostEnd, OpenMode, RecordKind, RecoveryReport, SpacePolicy, Wal, WalError,
+        WalOptions,
+    },
 };
 use openraft::EntryPayload;
 
@@ -26,6 +30,7 @@ use crate::{
     types::{Entry, LogId, Membership, PeerNode},
 };
 
+mod lost_end;
 mod new_lineage;
 pub mod unsafe_recovery;
 
@@ -91,6 +96,11 @@ pub enum DataDirError {
     UnknownShard { shard: ShardId, shards: u16 },
     #[error("the disk is full: free some space, or give the node a larger volume")]
     Full,
+    #[error(
+        "{lost}, and the node cannot continue with the remaining data: {reason}. Nothing was changed. Restore a \
+         backup, or start with an empty data directory"
+    )]
+    Unsalvageable { lost: LostEnd, reason: Cause },
 }
 
 /// Name of the marker file that exists while the data directory is being cleared. If the file is found at
@@ -125,6 +135,14 @@ impl DataDir {
     /// An empty directory is initialized with the identity `expected`. An existing directory must have the
     /// same room and shard count as `expected`.
     pub fn open(disk: Arc<dyn Disk>, expected: &Identity, wal: &WalOptions) -> Result<Self, DataDirError> {
+        let mut data_dir = Self::read(disk, expected, wal)?;
+        data_dir.accept_replicated_loss()?;
+        data_dir.align_with_snapshots()?;
+        Ok(data_dir)
+    }
+
+    /// Locks the data directory and reads its logs and snapshots, even if the write-ahead log has lost its end.
+    fn read(disk: Arc<dyn Disk>, expected: &Identity, wal: &WalOptions) -> Result<Self, DataDirError> {
         let path = disk.location();
         let lock = disk.lock().map_err(|source| match source.kind() {
             io::ErrorKind::WouldBlock => DataDirError::InUse { path: path.clone() },
@@ -135,7 +153,7 @@ impl DataDir {
         let (identity, expect) = match Identity::read(&*disk)? {
             Some(found) => {
                 found.check_against(expected, &*disk)?;
-                (found, OpenMode::Existing)
+                (found, OpenMode::Salvage)
             }
             None => (expected.clone(), OpenMode::Create),
         };
@@ -233,6 +251,10 @@ impl DataDir {
         });
         let snapshot = self.snapshots.get(usize::from(group)).into_iter().flatten();
         logged.chain(snapshot.map(|(_, last_included)| last_included.membership.membership()))
+    }
+
+    fn is_sole_voter(&self, group: u16) -> bool {
+        self.memberships(group).next().is_some_and(|latest| latest.voter_ids().eq([self.identity.member.0]))
     }
 
     /// Logs the repairs that were made during recovery.
@@ -354,7 +376,8 @@ impl DataDir {
                         what: format!("entry {}", record.index),
                         source,
                     })?;
-                    if log.entries.is_empty() && log.purged.is_none() && index > 0 {
+                    let may_be_standalone = log.purged.is_none() || record.term == 0;
+                    if log.entries.is_empty() && may_be_standalone && index > 0 {
                         // A standalone node compacts its log without writing a purge record.
                         log.purged = Some(log_id(0, index - 1));
                     }
@@ -382,15 +405,12 @@ impl DataDir {
                 None => None,
                 Some(loaded) => {
                     skipped = loaded.skipped_snapshots;
-                    if !skipped.is_empty() {
-                        self.store.remove_newer(shard, loaded.snapshot.meta.index)?;
-                    }
                     let last_included = LastIncluded::from_snapshot(&loaded.snapshot)
                         .map_err(|source| DataDirError::LastIncluded { shard, source })?;
                     Some((loaded.snapshot, last_included))
                 }
             };
-            self.align_with_snapshot(
+            self.check_no_gap(
                 group,
                 snapshot.as_ref().map(|(_, last_included)| last_included.last),
                 &mut skipped,
@@ -401,13 +421,10 @@ impl DataDir {
         Ok(())
     }
 
-    /// Makes a group's log consistent with its snapshot, discarding the log if it does not contain the
-    /// snapshot's last entry.
-    ///
     /// Returns an error if entries are missing between the snapshot and the log. The error of the newest
     /// `skipped` snapshot is moved into that error.
-    fn align_with_snapshot(
-        &mut self,
+    fn check_no_gap(
+        &self,
         group: u16,
         snapshot: Option<LogId>,
         skipped: &mut Vec<SnapshotError>,
@@ -421,6 +438,22 @@ impl DataDir {
             let damaged = skipped.drain(..).next().map(Box::new);
             return Err(DataDirError::Gap { shard, purged: purged.index + 1, snapshot, damaged });
         }
+        Ok(())
+    }
+
+    fn align_with_snapshots(&mut self) -> Result<(), DataDirError> {
+        (0..=self.identity.shards).try_for_each(|group| self.align_with_snapshot(group))
+    }
+
+    /// Makes a group's log consistent with its snapshot, discarding the log if it does not contain the
+    /// snapshot's last entry. Also removes the damaged snapshots that were skipped.
+    fn align_with_snapshot(&mut self, group: u16) -> Result<(), DataDirError> {
+        let loaded = self.snapshots[usize::from(group)].as_ref();
+        if let Some((snapshot, _)) = loaded.filter(|_| !self.skipped_snapshots.is_empty()) {
+            self.store.remove_newer(ShardId(group), snapshot.meta.index)?;
+        }
+        let snapshot = loaded.map(|(_, last_included)| last_included.last);
+        let log = &self.logs[usize::from(group)];
         // A snapshot from a peer is saved before the log is updated, and covers only committed entries. A log
         // without the snapshot's last entry is either too short or has an uncommitted suffix, so it can be
         // discarded.

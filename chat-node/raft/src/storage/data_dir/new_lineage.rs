@@ -30,10 +30,7 @@ impl DataDir {
         let member = self.identity.member.0;
         let mut batch = WalBatch::default();
         for group in 0..=self.identity.shards {
-            let latest_membership = self.memberships(group).next();
-            let is_sole_voter =
-                latest_membership.is_some_and(|membership| membership.voter_ids().eq([member]));
-            if !is_sole_voter {
+            if !self.is_sole_voter(group) {
                 continue;
             }
             let proposal = Proposal::begin_lineage(self.last_lineage(group).next(now_ms));

@@ -107,10 +107,7 @@ impl DataDir {
         consistent_cut: &FindConsistentCut,
     ) -> Result<Result<(), Cause>, DataDirError> {
         let shards = self.identity.shards;
-        let entries =
-            (0..=shards).flat_map(|group| self.entries_after_snapshot(group)).map(|(_, entry)| entry);
-        let snapshots = load_snapshots(&self.store, shards)?;
-        let last_indexes = match consistent_cut(snapshots, &entries.collect::<Vec<_>>()) {
+        let last_indexes = match self.find_consistent_cut(consistent_cut)? {
             Ok(last_indexes) => last_indexes,
             Err(reason) => return Ok(Err(reason)),
         };
@@ -137,6 +134,17 @@ impl DataDir {
             self.logs[usize::from(group)].truncate(last_retained);
         }
         Ok(Ok(()))
+    }
+
+    /// Calls `consistent_cut` with the snapshots and entries of all shards. The outer error is a storage failure.
+    pub(super) fn find_consistent_cut(
+        &self,
+        consistent_cut: &FindConsistentCut,
+    ) -> Result<Result<Vec<Index>, Cause>, DataDirError> {
+        let shards = self.identity.shards;
+        let entries =
+            (0..=shards).flat_map(|group| self.entries_after_snapshot(group)).map(|(_, entry)| entry);
+        Ok(consistent_cut(load_snapshots(&self.store, shards)?, &entries.collect::<Vec<_>>()))
     }
 
     /// Returns the entries that follow the group's latest snapshot, with their Raft log IDs. Skips Raft's own

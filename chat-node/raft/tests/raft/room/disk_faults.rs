@@ -228,3 +228,21 @@ async fn a_member_that_lost_a_message_does_not_elect_a_leader_without_it() {
         assert_eq!(read_to(node, "on two disks").await, ["on all disks", "on two disks"]);
     }
 }
+
+#[tokio::test]
+async fn a_member_that_lost_its_newest_wal_file_copies_the_entries_again() {
+    let mut nodes = three_nodes().await;
+    let texts: Vec<_> = (0..12).map(|n| format!("{n:02}").repeat(50_000)).collect();
+    for text in &texts {
+        append(&nodes[0], text).await;
+    }
+    read_to(&nodes[2], &texts[11]).await;
+    nodes[2].kill();
+    let disk = nodes[2].disk();
+    let files = disk.list().expect("listed");
+    disk.remove(&files.iter().rfind(|file| file.name.starts_with("wal-")).expect("a log").name)
+        .expect("removed");
+    nodes[2].start();
+    nodes[2].wait_until_open().await;
+    assert!(read_to(&nodes[2], &texts[11]).await == texts);
+}

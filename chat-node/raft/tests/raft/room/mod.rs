@@ -42,6 +42,7 @@ use tokio::{net::TcpListener, runtime, time};
 
 mod clocks;
 mod disk_faults;
+mod divergence;
 mod high_latency;
 mod idle;
 mod lagging;

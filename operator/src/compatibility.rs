@@ -20,6 +20,7 @@ pub(crate) fn condition_details(status: &ChatRoomStatus) -> ConditionDetails {
         backup_failure: message(condition_types::BACKED_UP, "False").and_then(parse_backup_failure),
         archive_failure: message(condition_types::ARCHIVED, "False").map(parse_archive_failure),
         failed_write_object: None,
+        diverged_pods: Vec::new(),
         failover_capacity: message(condition_types::FAILOVER_LIMITED, "True")
             .and_then(parse_failover_capacity),
     }

@@ -3102,6 +3102,13 @@ spec:
                     - message
                     - timedOut
                     type: object
+                  divergedPods:
+                    description: |-
+                      Names of the pods whose volumes have committed messages that the other nodes lack. The Stalled condition
+                      reports them with the reason LogDiverged.
+                    items:
+                      type: string
+                    type: array
                   failedWriteObject:
                     description: |-
                       Kind and name of the first object that could not be written. Present while the Reconciling condition has the
@@ -3127,7 +3134,7 @@ spec:
                   These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
                   MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
                   CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
-                  FileCleanupBlocked and DataLost.
+                  VolumesKept, EarlierDataUnused, FileCleanupBlocked and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3195,6 +3202,10 @@ spec:
                   operator's revision is not listed, the CRD is outdated and that operator makes no
                   changes.
                 properties:
+                  r06784661:
+                    default: true
+                    description: Always true.
+                    type: boolean
                   r23f452d1:
                     default: true
                     description: Always true.

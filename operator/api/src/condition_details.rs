@@ -25,6 +25,11 @@ pub struct ConditionDetails {
     /// condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_capacity: Option<u64>,
+
+    /// Names of the pods whose volumes have committed messages that the other nodes lack. The Stalled condition
+    /// reports them with the reason LogDiverged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub diverged_pods: Vec<String>,
 }
 
 impl ConditionDetails {

@@ -1,7 +1,10 @@
 //! The state of a stateful room, derived from the observation once per reconcile. Both the plan and the
 //! status are based on it.
 
-use api::ChatRoom;
+use std::collections::BTreeSet;
+
+use api::{ChatRoom, names};
+use contract::status::Membership;
 use jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -15,7 +18,7 @@ use crate::{
     reconcile::{
         observe::{
             Observed,
-            cluster_view::{ClusterView, cluster_view},
+            cluster_view::{ClusterNode, ClusterView, cluster_view},
         },
         validate::stateful_settings,
     },
@@ -31,6 +34,8 @@ pub struct StatefulView<'a> {
     /// The chat node from which to force a recovery, possibly losing data, if a shard has permanently lost
     /// its quorum.
     pub recovery: Option<RecoveryCandidate>,
+    /// Names of the pods whose volumes have committed entries that the other members lack.
+    pub diverged_pods: Vec<String>,
     pub scale_plan: ScalePlan,
     pub rollout: Rollout,
 }
@@ -41,13 +46,20 @@ impl<'a> StatefulView<'a> {
     pub fn from_room(chat_room: &ChatRoom, observed: &'a Observed, now: Timestamp) -> Option<Self> {
         let stateful = stateful_settings(chat_room, observed)?;
         let cluster = cluster_view(&chat_room.name_any(), stateful.cluster_id.as_deref(), observed);
-        let scale_plan = scale_plan(&stateful, &cluster, chat_room.spec.replicas, observed, now);
+        let mut scale_plan = scale_plan(&stateful, &cluster, chat_room.spec.replicas, observed, now);
+        let diverged_pods = find_diverged_pods(chat_room, &cluster, observed);
+        if let Some(pod) = diverged_pods.first() {
+            // Until an administrator has chosen a side, no member is removed and no volume is deleted.
+            scale_plan.step = None;
+            scale_plan.blocked_by = Some(format!("the log of node {pod} has diverged"));
+        }
         Some(Self {
             bootstrap: plan_bootstrap(&stateful, &cluster, observed),
             recovery: recovery_candidate(&stateful, &cluster, observed),
             rollout: rollout_state(&stateful, &cluster, observed, &scale_plan, now),
             stateful,
             cluster,
+            diverged_pods,
             scale_plan,
         })
     }
@@ -57,4 +69,23 @@ impl<'a> StatefulView<'a> {
     pub(super) fn has_conflicting_restored_volumes(&self) -> bool {
         matches!(self.bootstrap, Bootstrap::VolumeFault(VolumeFault::SeveralVolumesRestored { .. }))
     }
+}
+
+/// Returns the pods whose nodes report a diverged log. A node that no longer reports stays in the list until its PVC
+/// is deleted.
+fn find_diverged_pods(chat_room: &ChatRoom, cluster: &ClusterView<'_>, observed: &Observed) -> Vec<String> {
+    let has_read_volume =
+        |node: &ClusterNode<'_>| node.member_id().is_some() && node.membership() != Some(Membership::Joining);
+    let may_still_be_diverged = |pod: &&String| {
+        let node = names::ordinal(&cluster.room, pod).and_then(|ordinal| cluster.node(ordinal));
+        let has_claim =
+            observed.claim_of(pod).is_some_and(|claim| claim.metadata.deletion_timestamp.is_none());
+        has_claim && !node.is_some_and(has_read_volume)
+    };
+    let recorded = chat_room.status.iter().flat_map(|status| &status.condition_details.diverged_pods);
+    let mut pods: BTreeSet<_> = recorded.filter(may_still_be_diverged).cloned().collect();
+    let reporting =
+        cluster.nodes.iter().filter(|node| node.cluster().is_some_and(|reported| reported.diverged));
+    pods.extend(reporting.map(|node| node.pod.name_any()));
+    pods.into_iter().collect()
 }

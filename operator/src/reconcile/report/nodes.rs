@@ -264,7 +264,14 @@ fn not_serving_problem(
 /// Returns the reason why a chat node is not a full member of the room's Raft cluster. Returns `None` for a
 /// full member or a stateless node.
 fn membership_problem(name: &str, status: &NodeStatus) -> Option<PodProblem> {
-    let (reason, activity) = match status.cluster.as_ref()?.membership {
+    let cluster = status.cluster.as_ref()?;
+    if cluster.diverged {
+        let message =
+            format!("node {name} has committed entries that the other nodes lack, and serves no clients");
+        let detail = ReasonAndMessage::new(condition_types::LOG_DIVERGED, message);
+        return Some(PodProblem { detail, is_permanent: true });
+    }
+    let (reason, activity) = match cluster.membership {
         Membership::Member => return None,
         Membership::Waiting => {
             (condition_types::NODE_WAITING, "has an empty volume and is waiting to join the room")

@@ -95,6 +95,25 @@ fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool
         && view.stateful.unsafe_recovery.as_ref().is_some_and(|it| clusters.contains(&it.abandoned_cluster))
 }
 
+/// Returns a `LogDiverged` reason if nodes have committed entries that the other nodes lack, unless the other nodes'
+/// disks are gone.
+pub(super) fn diverged_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
+    let pods = &view.diverged_pods;
+    let first = pods.first().filter(|_| view.recovery.is_none())?;
+    let objects: Vec<_> = pods.iter().map(|pod| format!("pvc/{} pod/{pod}", names::pvc(pod))).collect();
+    Some(ReasonAndMessage::new(
+        condition_types::LOG_DIVERGED,
+        format!(
+            "the log of {} has committed entries that the other nodes lack, probably because disks were rolled back. \
+             A diverged node serves no clients, and its volume is kept. To keep the other nodes' data, run {}. To keep \
+             the data of {first} instead, back up the room, delete the PersistentVolumeClaims and pods of all other \
+             nodes, and run the command that this condition then shows",
+            pods.join(", "),
+            kubectl_command(namespace, &format!("delete {}", objects.join(" "))),
+        ),
+    ))
+}
+
 /// Returns a `MajorityLost` reason if a majority of a shard's voters have lost their disks.
 ///
 /// The room then accepts no messages until an administrator decides how to recover it.

@@ -1,6 +1,7 @@
 //! Tests for stateful rooms with several nodes. This file contains the shared helpers.
 
 mod bootstrap;
+mod divergence;
 mod histories;
 mod node_loss;
 mod restore;

@@ -1,10 +1,13 @@
 //! Tests a member that has committed entries that the other members have lost.
 
 use chat_entry::ids::{Incarnation, Position};
-use chat_log::snapshot::{NewSnapshot, SnapshotMeta};
+use chat_log::{
+    snapshot::{NewSnapshot, SnapshotMeta},
+    wal,
+};
 use chat_raft::{
     network::{messages::SnapshotOffer, wire},
-    storage::record::term,
+    storage::record::{term, wal_index},
     types::Batch,
 };
 
@@ -37,18 +40,27 @@ async fn write(node: &TestNode, text: &str, count: usize) {
     retry("the node has applied the entries", async || node.control().catch_up().await).await;
 }
 
-/// Saves a snapshot of every shard, and purges the logs.
-async fn compact(node: &TestNode) {
+async fn save_snapshots(node: &TestNode) {
     let running = node.control().node().expect("it runs");
     for (shard, group) in running.shards().zip(&running.groups) {
         let index = append_to(node, shard, "last").await;
         until("the entry is applied", || group.state_machine.last_included_at(index)).await;
         let meta = SnapshotMeta { shard, lineage: Lineage(0), index, position: Position(index.0) };
         node.store().save_snapshot(NewSnapshot::new(meta, Vec::new())).await.expect("saved");
-        let last = until("Raft has the snapshot", || group.metrics().snapshot).await;
-        group.raft.trigger().purge_log(last.index).await.expect("it runs");
-        until("the log is purged", || group.metrics().purged).await;
     }
+}
+
+/// Purges the logs of a stopped node up to its snapshots. A running leader may postpone a purge.
+fn purge_logs(node: &TestNode) {
+    let identity = Identity::read(&*node.disk()).expect("readable").expect("an identity");
+    let (mut locked, groups) =
+        DataDir::open(node.disk(), &identity, &WalOptions::new(0)).expect("opened").into_parts();
+    let mut purges = wal::Batch::default();
+    for (group, recovered) in (0..).zip(groups) {
+        let last = recovered.snapshot.expect("a snapshot").1.last;
+        purges.push(group, wal::RecordKind::Purge, term(&last), wal_index(last.index), |_| {});
+    }
+    locked.wal.append(&mut purges, wal::SpacePolicy::Ordinary).expect("written");
 }
 
 /// Returns three nodes. The last node is stopped, and has ten entries that the other two nodes have lost in a rollback.
@@ -113,9 +125,10 @@ async fn a_snapshot_does_not_replace_the_entries_of_a_diverged_member() {
         let mut nodes = roll_back_majority(restarts).await;
         write(&nodes[0], "new", 30).await;
         for node in &nodes[..2] {
-            compact(node).await;
+            save_snapshots(node).await;
         }
         nodes[..2].iter_mut().for_each(TestNode::kill);
+        nodes[..2].iter().for_each(purge_logs);
         restart_and_wait(&mut nodes[..2]).await;
         assert_last_node_diverges(&mut nodes).await;
     }

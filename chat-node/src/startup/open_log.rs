@@ -209,7 +209,12 @@ async fn open_with_retry<S: Store, O: Future<Output = Result<OpenedStore<S>, Ope
 ) -> Result<OpenedStore<S>, Cause> {
     let mut tries = 0;
     loop {
-        match open_unless_partially_restored(&open).await {
+        let attempt = async {
+            let opened = open_unless_partially_restored(&open).await?;
+            opened.store.end_lineage_if_cold_start().await?;
+            Ok::<_, OpenError>(opened)
+        };
+        match attempt.await {
             Ok(opened) => return Ok(opened),
             Err(OpenError::Unusable(reason)) => return Err(reason),
             Err(OpenError::Unavailable(reason) | OpenError::Full(reason)) => {

@@ -48,6 +48,7 @@ mod sign_in_rules;
 mod split_history;
 mod startup;
 mod store;
+mod store_rollback;
 mod tls;
 mod tls_limits;
 mod tolerance;

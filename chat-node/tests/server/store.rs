@@ -100,7 +100,11 @@ pub(crate) type Room = StoreRoom<TestServer>;
 
 impl<S: Store> StoreRoom<S> {
     pub(crate) fn new() -> Self {
-        Self { server: S::start(), temp_dir: temp_dir(), node_count: 0 }
+        Self::with_server(S::start())
+    }
+
+    pub(crate) fn with_server(server: S) -> Self {
+        Self { server, temp_dir: temp_dir(), node_count: 0 }
     }
 
     /// Starts another node, and waits until it is ready.
@@ -449,7 +453,7 @@ fn a_drained_node_exits_at_once_and_clients_resume_elsewhere<S: Store>() {
 }
 
 /// Sends a message to `#lounge`, waits for its echo, and returns its msgid.
-fn say(client: &mut Client, text: &str) -> String {
+pub(crate) fn say(client: &mut Client, text: &str) -> String {
     let message = format!("PRIVMSG #lounge :{text}");
     client.send(&message);
     tag(&client.wait(&message), "msgid").expect("a msgid").to_owned()

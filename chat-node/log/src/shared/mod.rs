@@ -17,6 +17,7 @@
 //! Recovering within the process would save about a second, but would require a second startup path.
 
 pub mod append_pipeline;
+pub mod cold_start;
 pub mod failure_detector;
 pub mod leader_election;
 pub mod log;

@@ -136,6 +136,14 @@ pub trait Store: Send + Sync + 'static {
     /// Tells the store the room's feature level. The store may then use the storage formats of that level.
     fn set_feature_level(&self, _level: FeatureLevel) {}
 
+    /// Ends the current lineage after a [cold start](super::cold_start), so that a new lineage precedes this
+    /// node's first append. A node calls this once, before it creates its reader.
+    ///
+    /// The default does nothing, for stores that handle a cold start while they are opened.
+    fn end_lineage_if_cold_start(&self) -> impl Future<Output = Result<(), StoreError>> + Send {
+        async { Ok(()) }
+    }
+
     /// Returns the range of stored entries for each shard, in shard order.
     fn extents(&self) -> impl Future<Output = Result<Vec<Extent>, StoreError>> + Send;
 

@@ -34,6 +34,7 @@ mod names;
 mod reader;
 mod replicas;
 mod restore;
+mod rollback;
 mod snapshots;
 mod store;
 mod stream;

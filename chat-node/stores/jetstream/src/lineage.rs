@@ -47,7 +47,8 @@ pub(crate) enum DataLossEvidence {
     NoneObserved,
     /// Entries that this chat node has read are missing from the stream.
     EntriesMissing,
-    /// The NATS server may have restarted, even though the stream's leader appears unchanged.
+    /// The NATS server may have restarted or restored the stream, even though the stream's leader appears
+    /// unchanged.
     ///
     /// `known` is the last lineage (log generation) that this node knew. A new lineage is started, unless
     /// another chat node has already started a later one.

@@ -27,6 +27,7 @@ use crate::{
     index::ShardIndex,
     lineage,
     reader::{JetStreamReader, build_indexes},
+    rollback,
     snapshots::{self, UploadTracker},
     stream::leader_term,
 };
@@ -53,6 +54,7 @@ impl JetStreamStore {
         let connections = Arc::new(Connections::new(options));
         let (connection, _, stream) = connections.connect(IfStreamMissing::Create).await?;
         lineage::check_room_metadata(&connections, &connection, &stream.leader_term).await?;
+        rollback::start_lineage_if_cold_start(&connections, &connection, &stream).await?;
         for _ in 0..MAX_LOAD_ATTEMPTS {
             if let Some((snapshots, extents)) = load_snapshots_and_extents(&connections, &connection).await? {
                 let store = Self {

@@ -15,8 +15,9 @@
 //! connection.
 //!
 //! The `run` table is unlogged, so PostgreSQL empties it after a crash, on a promoted standby and in a
-//! restored backup. These are the cases in which the end of the log may have been lost. Appends require the
-//! row in `run`, and the node that writes a new row starts a new lineage.
+//! restored backup. In these cases, the end of the log may have been lost. Appends require the row in `run`,
+//! and the node that writes a new row starts a new lineage. A data-only dump brings back a valid row, so
+//! `rollback.rs` also invalidates the row after a cold start, and when a node finds that entries are lost.
 //!
 //! Main files:
 //!
@@ -40,6 +41,7 @@ mod notifications;
 mod obsolete;
 mod reader;
 mod restore;
+mod rollback;
 mod schema;
 mod snapshots;
 mod store;

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 
 use crate::{
     connection::Connection, connections::Connections, error::RoomError, lineage,
-    notifications::listen_statements,
+    notifications::listen_statements, rollback,
 };
 
 /// Polling interval while no `NOTIFY` messages are arriving, for example behind a connection pooler.
@@ -38,6 +38,8 @@ pub struct PostgresReader {
     connections: Arc<Connections>,
     /// The last entry read from each shard, indexed by shard ID.
     cursors: Vec<ReadCursor>,
+    /// The directory shard's lineage when the entries at `cursors` were last found intact.
+    verified_lineage: Option<i64>,
     connection: Option<(Connection, u64)>,
     /// Whether more entries may already be available, so that the next read should not wait for a
     /// notification.
@@ -49,7 +51,15 @@ pub struct PostgresReader {
 
 impl PostgresReader {
     pub(crate) fn new(connections: Arc<Connections>, cursors: Vec<ReadCursor>) -> Self {
-        Self { connections, cursors, connection: None, may_have_more: true, hint_recipient: None }
+        let verified_lineage = connections.lineage(ShardId::DIRECTORY);
+        Self {
+            connections,
+            cursors,
+            verified_lineage,
+            connection: None,
+            may_have_more: true,
+            hint_recipient: None,
+        }
     }
 
     async fn connect(&self) -> Result<(Connection, u64), StoreError> {
@@ -90,6 +100,7 @@ impl PostgresReader {
             .map_err(|failure| connections.handle_failure(&failure))?;
         let mut entries = Vec::with_capacity(rows.len());
         let mut is_verified: Vec<bool> = self.cursors.iter().map(|read| read.index == Index(0)).collect();
+        let mut is_trimmed = false;
         for row in &rows {
             let (number, time): (i32, i64) = (row.get(0), row.get(2));
             let index = Index(row.get::<_, i64>(1).cast_unsigned());
@@ -106,22 +117,25 @@ impl PostgresReader {
                     read.time_us = Some(time);
                     is_verified[shard] = true;
                 }
-                _ => break,
+                Some(_) => {
+                    is_trimmed = true;
+                    break;
+                }
+                None => break,
             }
         }
         self.may_have_more =
             entries.len() + 1 >= usize::try_from(MAX_ENTRIES_PER_SHARD).expect("a small number");
-        match is_verified.iter().position(|is_verified| !is_verified) {
-            Some(shard) => Err(StoreError::Fatal(
-                RoomError::EntryLost {
-                    address: connections.address(),
-                    shard,
-                    index: self.cursors[shard].index,
-                }
-                .into(),
-            )),
-            None => Ok(entries),
+        let Some(shard) = is_verified.iter().position(|is_verified| !is_verified) else {
+            self.verified_lineage = connections.lineage(ShardId::DIRECTORY).or(self.verified_lineage);
+            return Ok(entries);
+        };
+        if !is_trimmed && let Some(known) = self.verified_lineage {
+            // This stops the appends of nodes that have not noticed the loss. This node must exit even if the update fails.
+            let _ = rollback::end_lineage(&connections, connection, known).await;
         }
+        let index = self.cursors[shard].index;
+        Err(StoreError::Fatal(RoomError::EntryLost { address: connections.address(), shard, index }.into()))
     }
 
     fn receives_notifications(&self) -> bool {

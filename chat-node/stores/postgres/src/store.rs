@@ -34,7 +34,7 @@ use crate::{
     notifications::notify_readers,
     obsolete::spawn_cleanup_if_due,
     reader::{PostgresReader, ReadCursor},
-    snapshots,
+    rollback, snapshots,
 };
 
 pub struct PostgresStore {
@@ -132,6 +132,10 @@ impl Store for PostgresStore {
 
     fn set_feature_level(&self, level: FeatureLevel) {
         self.upgrade.set_feature_level(level);
+    }
+
+    async fn end_lineage_if_cold_start(&self) -> Result<(), StoreError> {
+        rollback::end_lineage_if_cold_start(&self.connections).await
     }
 
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {

@@ -155,6 +155,14 @@ impl TestServer {
         run(postgres_command("pg_dump").args(["--schema", schema, "--file"]).arg(file).arg(self.url()));
     }
 
+    /// Runs a client program, such as `pg_restore`, as the database's owner in the server's directory.
+    pub fn run_client(&self, program: &str, arguments: &[&str]) {
+        run(postgres_command(program)
+            .current_dir(self.directory())
+            .args(["--dbname", &self.url()])
+            .args(arguments));
+    }
+
     /// Restores a dump by executing the SQL statements in `file`.
     pub fn restore_dump(&self, file: &Path) {
         run(postgres_command("psql")

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chat_entry::ids::ShardId;
+use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     log::Durability,
     shared::{
@@ -81,6 +81,8 @@ struct State {
     /// The last known lineage of each shard, indexed by shard ID. A lineage is a generation number that
     /// changes whenever entries may have been lost.
     lineages: Vec<u64>,
+    /// Index of the last entry that the reader has read from each shard, indexed by shard ID.
+    last_read: Vec<Index>,
     /// The server's durability settings, as last read.
     settings: Option<DurabilitySettings>,
     /// The connection settings of the latest connection attempt.
@@ -134,6 +136,10 @@ impl Connections {
 
     pub(crate) fn address(&self) -> String {
         self.state().address.clone()
+    }
+
+    pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..=self.options.shards).map(ShardId)
     }
 
     /// Converts a command's error into a [`StoreError`].
@@ -229,8 +235,16 @@ impl Connections {
         state.lineages[shard] = lineage;
     }
 
+    pub(crate) fn last_read(&self, shard: ShardId) -> Index {
+        self.state().last_read.get(usize::from(shard.0)).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_last_read(&self, indexes: Vec<Index>) {
+        self.state().last_read = indexes;
+    }
+
     /// Reconnects and blocks appends until the store has been checked for lost entries again.
-    fn require_verification(&self) {
+    pub(crate) fn require_verification(&self) {
         self.state().verified_identity = None;
         self.reconnect();
     }

@@ -25,6 +25,7 @@ mod primary;
 mod reader;
 mod replication;
 mod restore;
+mod rollback;
 mod scripts;
 mod sentinel;
 mod server;

@@ -251,6 +251,7 @@ impl ValkeyReader {
             all.extend(found);
         }
         self.wait_for_replicas(connection, &after).await?;
+        self.connections.set_last_read(after.iter().map(|(index, _)| *index).collect());
         self.last_read = after;
         Ok(all)
     }

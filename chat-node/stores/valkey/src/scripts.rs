@@ -27,6 +27,7 @@ script!(READ, "read");
 script!(SAVE, "save");
 script!(LEAVE, "leave");
 script!(LINEAGE, "lineage");
+script!(END_LINEAGE, "end_lineage");
 script!(HEARTBEAT, "heartbeat");
 
 pub(crate) struct Script {

@@ -31,7 +31,7 @@ use crate::{
     error::{RoomError, key_conflict_error},
     hints,
     reader::{Fingerprint, ValkeyReader, fingerprint, parse_entries, unexpected_reply},
-    replication,
+    replication, rollback,
     scripts::{APPEND, CREATE, FORMAT_VERSION, FORMAT_VERSION_WITH_PIECES, HEARTBEAT, LEAVE},
     snapshots,
     transport::Connection,
@@ -76,14 +76,10 @@ impl ValkeyStore {
         ))
     }
 
-    fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
-        (0..=self.connections.options.shards).map(ShardId)
-    }
-
     async fn load_snapshots(&self) -> Result<Snapshots, OpenError> {
         self.create_shards().await?;
         let mut found = Snapshots::default();
-        for shard in self.shards() {
+        for shard in self.connections.shards() {
             if let Some(snapshot) = snapshots::load(&self.connections, shard).await? {
                 found.by_shard.insert(shard, snapshot);
             }
@@ -94,7 +90,7 @@ impl ValkeyStore {
     async fn create_shards(&self) -> Result<(), OpenError> {
         let (mut connection, identity) = self.connections.writer().await?;
         let (address, shards) = (self.connections.address(), self.connections.options.shards);
-        for shard in self.shards() {
+        for shard in self.connections.shards() {
             let head: Vec<Option<String>> = CREATE
                 .key(self.connections.keys.head(shard))
                 .arg(FORMAT_VERSION)
@@ -146,7 +142,7 @@ impl ValkeyStore {
         extents: &[Extent],
     ) -> Result<(), StoreError> {
         let mut pipeline = redis::pipe();
-        for (shard, extent) in self.shards().zip(extents) {
+        for (shard, extent) in self.connections.shards().zip(extents) {
             let id = format!("{}-0", extent.last);
             pipeline.cmd("XRANGE").arg(self.connections.keys.log(shard)).arg(&id).arg(&id);
         }
@@ -155,7 +151,7 @@ impl ValkeyStore {
             .await
             .map_err(|error| self.connections.handle_writer_error(&error))?;
         let mut ends = Vec::with_capacity(extents.len());
-        for ((shard, extent), found) in self.shards().zip(extents).zip(found) {
+        for ((shard, extent), found) in self.connections.shards().zip(extents).zip(found) {
             ends.push((extent.last, parse_entries(shard, found)?.first().map(fingerprint)));
         }
         *self.last_entries.lock().expect("no thread panics while it holds the ends") = ends;
@@ -186,10 +182,14 @@ impl Store for ValkeyStore {
         self.feature_level.store(level.0, Ordering::Relaxed);
     }
 
+    async fn end_lineage_if_cold_start(&self) -> Result<(), StoreError> {
+        rollback::end_lineage_if_cold_start(&self.connections).await
+    }
+
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {
         let (mut connection, _) = self.connections.writer().await?;
         let mut pipeline = redis::pipe();
-        for shard in self.shards() {
+        for shard in self.connections.shards() {
             pipeline.cmd("HMGET").arg(self.connections.keys.head(shard)).arg("last").arg("snapshot");
             pipeline
                 .cmd("XRANGE")
@@ -205,7 +205,7 @@ impl Store for ValkeyStore {
             .map_err(|error| self.connections.handle_writer_error(&error))?;
         let mut replies = replies.into_iter();
         let mut extents = Vec::new();
-        for shard in self.shards() {
+        for shard in self.connections.shards() {
             let (Some(head), Some(oldest)) = (replies.next(), replies.next()) else {
                 return Err(unexpected_reply("HMGET"));
             };
@@ -248,6 +248,7 @@ impl Store for ValkeyStore {
                 call.key(stream);
             }
             call.arg(self.connections.lineage(shard)).arg(&payload[..]).arg(u8::from(ignores_limit));
+            call.arg(self.connections.last_read(shard).0);
             call
         };
         let appended: Result<u64, _> = match call(false).invoke_async(&mut connection).await {
@@ -264,6 +265,7 @@ impl Store for ValkeyStore {
     }
 
     fn reader(&self, after: Vec<Index>) -> ValkeyReader {
+        self.connections.set_last_read(after.clone());
         let ends = self.last_entries.lock().expect("no thread panics while it holds the ends");
         let known = |(shard, index): (usize, Index)| {
             let end = ends.get(shard).filter(|(end, _)| *end == index);
@@ -302,6 +304,7 @@ impl Store for ValkeyStore {
         self.connections.reload();
         self.connections.spawn_server_check_if_due();
         let mut connection = self.connections.verified_writer().await?;
+        rollback::check_last_indexes(&self.connections, &mut connection).await?;
         let heartbeat_request = self.leader_election().heartbeat_request(incarnation, self.started.elapsed());
         let mut call = HEARTBEAT.key(self.connections.keys.nodes());
         call.arg(incarnation.0).arg(heartbeat_request.take_over_from.as_deref().unwrap_or("-"));

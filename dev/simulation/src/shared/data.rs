@@ -47,6 +47,7 @@ pub(super) struct SavedSnapshot {
 pub(super) enum Change {
     Append(Arc<StoredEntry>),
     Lineage { entry: Arc<StoredEntry>, process_id: u64, lineage: u32 },
+    EndLineages,
     Save { shard: ShardId, saved: Arc<SavedSnapshot> },
     Heartbeat { me: Incarnation, becomes_leader: bool, expired_peers: Vec<Incarnation> },
     Leave(Incarnation),
@@ -88,6 +89,12 @@ impl StoreData {
                 let head = &mut self.shard_logs[usize::from(entry.shard.0)];
                 head.process_id = *process_id;
                 head.lineage = *lineage;
+            }
+            Change::EndLineages => {
+                for head in &mut self.shard_logs {
+                    // No store process has this ID.
+                    head.process_id = 0;
+                }
             }
             Change::Save { shard, saved } => {
                 let head = &mut self.shard_logs[usize::from(shard.0)];

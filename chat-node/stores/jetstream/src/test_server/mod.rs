@@ -22,6 +22,9 @@ use crate::{JetStreamStore, Options, names::Names};
 
 mod binary;
 mod contents;
+mod stream_backup;
+
+pub use stream_backup::StreamBackup;
 
 /// Name of the room that [`TestServer::options`] configures.
 const ROOM: &str = "lounge";

@@ -1,9 +1,10 @@
--- Appends an entry with the next index of its shard and the server's time. Refuses another lineage.
+-- Appends an entry with the next index of its shard and the server's time. Refuses another lineage, and
+-- a log that was rolled back.
 -- KEYS: head, log, streams of hints.
--- ARGV: lineage, payload, '1' to append even if the server's memory is full.
+-- ARGV: lineage, payload, '1' to append even if the server's memory is full, last index that the caller has read.
 -- Returns: the index.
 local head = redis.call('HMGET', KEYS[1], 'lineage', 'last')
-if head[1] ~= ARGV[1] then
+if head[1] ~= ARGV[1] or tonumber(head[2]) < tonumber(ARGV[4]) then
   return redis.error_reply('LINEAGE ' .. tostring(head[1]))
 end
 local index = string.format('%.0f', tonumber(head[2]) + 1)

@@ -118,6 +118,26 @@ impl TestServer {
         let () = self.execute("REPLICAOF", &["NO", "ONE"]);
     }
 
+    /// Returns every key with the result of `DUMP`, all from one point in time.
+    pub fn dump_keys(&self) -> Vec<(String, Vec<u8>)> {
+        const DUMP_ALL: &str = "local dump = {}
+            for _, key in ipairs(redis.call('KEYS', '*')) do
+                table.insert(dump, key)
+                table.insert(dump, redis.call('DUMP', key))
+            end
+            return dump";
+        self.execute("EVAL", &[DUMP_ALL, "0"])
+    }
+
+    /// Overwrites the keys in `dump` with `RESTORE`, in one transaction.
+    pub fn restore_keys(&self, dump: &[(String, Vec<u8>)]) {
+        let mut pipeline = redis::pipe();
+        for (key, value) in dump {
+            pipeline.cmd("RESTORE").arg(key).arg(0).arg(&value[..]).arg("REPLACE");
+        }
+        pipeline.atomic().exec(&mut self.client().expect("the server answers")).expect("restored");
+    }
+
     pub fn delete_keys(&self, pattern: &str) {
         let mut connection = self.client().expect("the server answers");
         let keys: Vec<String> = redis::cmd("KEYS").arg(pattern).query(&mut connection).expect("the keys");

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use super::{ConnectionHandle, Reply, Request, Store};
+use super::{Change, ConnectionHandle, Reply, Request, Store};
 use crate::rng::Rng;
 
 pub(super) struct Connection {
@@ -35,6 +35,15 @@ impl Store {
         };
         self.connections.insert(id, connection);
         Some(ConnectionHandle { id, process_id: self.process_id })
+    }
+
+    /// Ends the lineage of every shard if the log has entries and no chat node is connected.
+    pub(in crate::shared) fn end_lineage_if_cold_start(&mut self) {
+        let is_in_use = self.connections.values().any(|connection| !connection.is_orphaned);
+        if !is_in_use && self.in_memory.appended_count > 0 {
+            self.in_memory.apply(&Change::EndLineages);
+            self.unflushed.push(Change::EndLineages);
+        }
     }
 
     pub(in crate::shared) fn send(&mut self, connection: u64, request: Request) {

@@ -406,8 +406,8 @@ impl Store {
 
     /// Returns the shard's lineage: an epoch number that increases whenever log entries may have been lost.
     ///
-    /// The first call after a restart of the store begins a new epoch, which requires a write. Returns `None`
-    /// if the store is too full for that write.
+    /// The first call after a restart of the store or a cold start begins a new epoch, which requires a write.
+    /// Returns `None` if the store is too full for that write.
     pub(super) fn ensure_lineage(
         &mut self,
         shard: ShardId,

@@ -145,6 +145,7 @@ impl StoreNodeLog {
         store: &mut Store,
         reference: &mut ReferenceReplica,
     ) -> Result<(Self, RecoveryPoint), ExitCause> {
+        store.end_lineage_if_cold_start();
         let StartupData { extents, last_entries, snapshots, lineages } =
             store.read_startup_data(env, reference)?;
         let latest = RecoveryPoint::from_store(snapshots, plan.channel_shards, Lineage::default());

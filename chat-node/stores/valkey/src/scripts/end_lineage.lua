@@ -1,0 +1,8 @@
+-- Makes the next caller of lineage.lua begin a new lineage, unless a later lineage has already begun.
+-- KEYS: head.  ARGV: lineage that the caller knows.
+local lineage = redis.call('HGET', KEYS[1], 'lineage')
+if lineage and tonumber(lineage) <= tonumber(ARGV[1]) then
+  -- No server has this replication id.
+  redis.call('HSET', KEYS[1], 'history', 'ended')
+end
+return 1

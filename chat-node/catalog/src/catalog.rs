@@ -122,10 +122,11 @@ impl Catalog {
     /// Merges this catalog, which another node wrote, with the local catalog `own`.
     ///
     /// The result uses the local segments for older messages where possible. A node that was offline then
-    /// only has to fetch the messages that it missed.
+    /// only has to fetch the messages that it missed, even if the room has started a new lineage since. The caller must
+    /// have checked that the local log has not diverged.
     #[must_use]
     pub fn merged_with_local(&self, own: &Self) -> Self {
-        if own.lineage != self.lineage || !(self.cutoff.position..=self.through).contains(&own.through) {
+        if own.lineage > self.lineage || !(self.cutoff.position..=self.through).contains(&own.through) {
             let mut catalog = self.clone();
             catalog.prepend(own);
             return catalog;

@@ -103,15 +103,7 @@ fn export_segments(
                 return Err(io::Error::other(error));
             }
             let storage = remote.as_ref().map_or(&store.chunks, |source| &source.chunks);
-            let input = SalvageInput {
-                store,
-                shard,
-                storage,
-                lineage: catalog.lineage,
-                segment: &segment,
-                chunk,
-                retention,
-            };
+            let input = SalvageInput { store, shard, storage, segment: &segment, chunk, retention };
             let Ok(salvage) = Salvage::collect(input) else { return Err(io::Error::other(error)) };
             segment_gaps.extend(salvage.gap());
             if gaps.is_none() && !segment_gaps.is_empty() {

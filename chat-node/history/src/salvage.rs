@@ -15,7 +15,7 @@ use chat_log::{
 };
 use chat_state::{
     channels::history::{ConversationKey, Retention},
-    ids::{Lineage, Position, ShardId},
+    ids::{Position, ShardId},
 };
 
 use crate::{
@@ -58,8 +58,6 @@ pub(crate) struct SalvageInput<'a> {
     pub(crate) shard: ShardId,
     /// The storage that contains the chunk. With split history, this may be another node's storage.
     pub(crate) storage: &'a Arc<dyn Chunks>,
-    /// The lineage of the catalog that lists `segment`.
-    pub(crate) lineage: Lineage,
     pub(crate) segment: &'a Segment,
     pub(crate) chunk: &'a Chunk,
     pub(crate) retention: &'a Retention,
@@ -110,10 +108,10 @@ impl<'a> Salvage<'a> {
     /// Collects the peer's intact blocks that overlap the lost parts of the chunk. A part no longer counts as
     /// lost if the peer has all of it.
     fn search_peer(&mut self, peer: &Arc<dyn Chunks>) -> Result<(), HistoryError> {
-        let SalvageInput { shard, lineage, segment, .. } = self.input;
+        let SalvageInput { shard, segment, .. } = self.input;
         let catalog = Catalog::read_latest(&**peer, shard)?;
         // A peer whose snapshot is older may still have the messages in its log.
-        if catalog.lineage != lineage || catalog.through < segment.through {
+        if catalog.through < segment.through {
             let reason = "its latest snapshot does not include these messages yet".to_owned();
             return Err(HistoryError::Replica { shard, reason });
         }

@@ -16,7 +16,7 @@ pub enum Discontinuity {
     #[error("the archiver fell behind the entries that the chat nodes retain")]
     Evicted,
     #[error(
-        "the room's log started a new lineage (its only node or its store restarted, or the room was restored or recovered)"
+        "the room's log started a new lineage (all its nodes or its store restarted, or the room was restored or recovered)"
     )]
     NewLineage,
 }

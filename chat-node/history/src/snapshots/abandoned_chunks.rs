@@ -49,7 +49,6 @@ impl SnapshotWriter {
             store: &self.store,
             shard,
             storage: &self.store.chunks,
-            lineage: draft.base.lineage,
             segment,
             chunk: &segment.chunks[index],
             retention: &draft.retention,

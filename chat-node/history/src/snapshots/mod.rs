@@ -351,7 +351,8 @@ impl SnapshotWriter {
         for replica in replicas {
             let Ok(remote) = Catalog::read_latest(&*replica, shard) else { continue };
             let covers_segment = remote.cutoff.position <= segment.after && remote.through >= segment.through;
-            if remote.lineage == draft.base.lineage && covers_segment {
+            // The lineages may differ: all members follow the same log, but take their snapshots at different times.
+            if covers_segment {
                 tracing::info!(shard = shard.0, "repairing history from another node");
                 return Some(Compaction::new(
                     shard,

@@ -35,16 +35,17 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this member's log has diverged: it has committed entries that the other members lack, probably because disks were \
-     rolled back. The node serves no clients and keeps its data. To keep the other members' data, start this node with \
-     an empty data directory, and remove its old member from the room. To keep this member's data, back up the room, \
-     stop all other nodes, and run `chat-node rescue` on this node"
+     rolled back, either theirs or its own. The node serves no clients and keeps its data. Choose one side, which loses \
+     the messages that only the other side has. To keep the other members' data, start this node with an empty data \
+     directory, and remove its old member from the room. To keep this member's data, back up the room, stop all other \
+     nodes, and run `chat-node rescue` on this node. See docs/recovery.md"
 )]
 pub(crate) struct Diverged;
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the members have committed different entries, probably because disks were rolled back. Start all nodes: those in \
-     the minority then stop serving, and report the remedy"
+    "the members have committed different entries, probably because disks were rolled back. Start all nodes: the nodes \
+     in the minority then stop serving and log how to recover"
 )]
 pub(crate) struct LogConflict;
 

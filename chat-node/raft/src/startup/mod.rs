@@ -59,6 +59,7 @@ use crate::{
 };
 
 mod announcer;
+mod cold_start;
 mod rejoin;
 
 /// Interval between startup retries: locking the data directory, joining the room, and catching up.
@@ -508,8 +509,15 @@ impl Startup<'_> {
                 if node.peers.superseded_reason().is_some() || node.divergence.has_diverged() {
                     continue;
                 }
-                tasks.detach_all();
-                return Ok(());
+                match cold_start::start_lineages_if_cold_start(announcer).await {
+                    Ok(()) => {
+                        tasks.detach_all();
+                        return Ok(());
+                    }
+                    Err(error) => {
+                        format!("waiting to start a new lineage after all nodes were down: {error}")
+                    }
+                }
             };
             (self.on_wait)(wait_reason);
             time::sleep(RETRY_INTERVAL).await;

@@ -4,7 +4,10 @@
 //! group's log when the room gets more nodes. Indexes start at 1 in the write-ahead log, and at 0 in Raft.
 
 use bytes::Bytes;
-use chat_entry::entry::{DecodeError, Entry as StandaloneEntry};
+use chat_entry::{
+    entry::{DecodeError, Entry as ShardEntry, MAX_LINEAGE_ENTRY_BYTES, find_new_lineage},
+    ids::{Index, Lineage},
+};
 use chat_log::wal::{Batch as WalBatch, OwnedRecord, RecordKind};
 use openraft::{EntryPayload, entry::RaftEntry};
 
@@ -130,8 +133,8 @@ pub fn decode(bytes: &[u8]) -> Result<Payload, RecordError> {
         }
         Some((&first, _)) if first >= TAG_BLANK => Err(RecordError::Unknown(first)),
         Some(_) => {
-            let entry = StandaloneEntry::decode(bytes)?;
-            let payload = StandaloneEntry::encode_proposals(&entry.proposals).into();
+            let entry = ShardEntry::decode(bytes)?;
+            let payload = ShardEntry::encode_proposals(&entry.proposals).into();
             Ok(EntryPayload::Normal(Batch { time_ms: entry.time_ms, payload }))
         }
     }
@@ -139,4 +142,12 @@ pub fn decode(bytes: &[u8]) -> Result<Payload, RecordError> {
 
 fn encode_value<T: serde::Serialize>(value: &T, out: &mut Vec<u8>) {
     postcard::to_io(value, out).expect("writing to memory does not fail");
+}
+
+/// Returns the lineage that an encoded batch of proposals starts, if any.
+pub fn started_lineage(payload: &[u8]) -> Option<Lineage> {
+    if payload.len() > MAX_LINEAGE_ENTRY_BYTES {
+        return None;
+    }
+    find_new_lineage(&ShardEntry::decode_proposals(Index(0), 0, payload).ok()?.proposals)
 }

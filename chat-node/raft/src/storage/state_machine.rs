@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use chat_entry::{
-    ids::{Index, ShardId},
+    ids::{Index, Lineage, ShardId},
     planted_bug,
 };
 use chat_log::{
@@ -33,7 +33,7 @@ use tokio::sync::Notify;
 use crate::{
     storage::{
         landmarks::{Landmark, Landmarks},
-        record::log_id,
+        record::{log_id, started_lineage},
     },
     types::{AppliedIndex, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
@@ -184,6 +184,13 @@ impl StateMachine {
             payload: applied.payload.to_vec(),
         };
         Ok(entries.map(stored).collect())
+    }
+
+    /// Returns the latest lineage that an applied entry has started, and the ID of that entry. Compacted entries are not
+    /// searched.
+    pub(crate) fn last_lineage_start(&self) -> Option<(Lineage, LogId)> {
+        let state = self.state();
+        state.entries.iter().filter_map(|entry| Some((started_lineage(&entry.payload)?, entry.log_id))).max()
     }
 
     /// Returns the Raft log position for a snapshot that ends at the shard's entry `index`. Returns `None` if

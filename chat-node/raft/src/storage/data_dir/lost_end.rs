@@ -12,12 +12,12 @@ use chat_log::{
 use super::{DataDir, DataDirError, unsafe_recovery::FindConsistentCut};
 
 #[derive(Debug, thiserror::Error)]
-#[error("too little is left of shard {0}")]
+#[error("the remaining files do not contain the state of shard {0}")]
 struct ShardLost(u16);
 
 impl DataDir {
-    /// Gives up the lost entries of the write-ahead log's newest file, as an administrator has requested. Does
-    /// nothing unless that file is lost and is named `file`.
+    /// Gives up the lost entries of the write-ahead log's newest file, as an administrator has requested. Only
+    /// reads the log unless that file is lost and is named `file`.
     ///
     /// This also works for the data directory of a local log.
     pub fn accept_loss_of(

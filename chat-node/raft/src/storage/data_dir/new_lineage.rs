@@ -6,15 +6,15 @@
 //! nothing.
 
 use chat_entry::{
-    entry::{Entry as ShardEntry, MAX_LINEAGE_ENTRY_BYTES, Proposal, find_new_lineage},
-    ids::{Index, Lineage},
+    entry::{Entry as ShardEntry, Proposal},
+    ids::Lineage,
 };
 use chat_log::wal::{Batch as WalBatch, SpacePolicy};
 use openraft::EntryPayload;
 
 use super::{DataDir, DataDirError};
 use crate::{
-    storage::record::{Record, log_id, term},
+    storage::record::{Record, log_id, started_lineage, term},
     types::{Batch, Entry, Vote},
 };
 
@@ -53,15 +53,12 @@ impl DataDir {
     }
 
     fn last_lineage(&self, group: u16) -> Lineage {
-        let started_lineage = |entry: &Entry| match &entry.payload {
-            EntryPayload::Normal(batch) if batch.payload.len() <= MAX_LINEAGE_ENTRY_BYTES => {
-                let decoded = ShardEntry::decode_proposals(Index(0), 0, &batch.payload).ok()?;
-                find_new_lineage(&decoded.proposals)
-            }
+        let lineage_of = |entry: &Entry| match &entry.payload {
+            EntryPayload::Normal(batch) => started_lineage(&batch.payload),
             _ => None,
         };
         let snapshot = self.snapshots[usize::from(group)].as_ref();
         let stored = snapshot.map_or(self.identity.lineage, |(snapshot, _)| snapshot.meta.lineage);
-        self.logs[usize::from(group)].entries.iter().filter_map(started_lineage).fold(stored, Lineage::max)
+        self.logs[usize::from(group)].entries.iter().filter_map(lineage_of).fold(stored, Lineage::max)
     }
 }

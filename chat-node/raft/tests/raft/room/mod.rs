@@ -31,7 +31,7 @@ use chat_raft::{
     },
     node::{group::Group, threads::SystemThreads},
     startup::{Environment, OpenedMember, Options, open},
-    storage::data_dir::DataDir,
+    storage::{data_dir::DataDir, record::started_lineage},
     store::RaftStore,
     types::PeerNode,
 };
@@ -54,6 +54,8 @@ use clocks::SkewedClock;
 use crate::stalling_disk::StallingDisk;
 
 const SHARD: ShardId = ShardId(1);
+/// The text that stands for an entry which starts a lineage. These nodes send no heartbeats, so any restart can add one.
+const NEW_LINEAGE: &str = "new lineage";
 
 /// A Raft node with its own tokio runtime, so that a test can kill it like a process.
 struct TestNode {
@@ -272,10 +274,11 @@ async fn append_to(node: &TestNode, shard: ShardId, text: &str) -> Index {
         .await
 }
 
-/// Reads the test shard's entries as text, up to the entry `last`, and removes duplicates.
+/// Reads the test shard's entries as text, up to the entry `last`, and removes duplicates and [`NEW_LINEAGE`].
 async fn read_to(node: &TestNode, last: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();
-    entries_to(node, last).await.into_iter().filter(|text| seen.insert(text.clone())).collect()
+    let texts = entries_to(node, last).await.into_iter().filter(|text| text != NEW_LINEAGE);
+    texts.filter(|text| seen.insert(text.clone())).collect()
 }
 
 /// Reads the test shard's entries as text, up to the first entry equal to `last`.
@@ -290,7 +293,10 @@ async fn entries_to(node: &TestNode, last: &str) -> Vec<String> {
         let of_shard = entries.into_iter().filter(|entry| entry.shard == SHARD);
         for (StoredEntry { index, payload, .. }, expected) in of_shard.zip(texts.len() as u64 + 1..) {
             assert_eq!(index, Index(expected));
-            texts.push(String::from_utf8_lossy(&payload).into_owned());
+            texts.push(match started_lineage(&payload) {
+                Some(_) => NEW_LINEAGE.to_owned(),
+                None => String::from_utf8_lossy(&payload).into_owned(),
+            });
         }
     }
     texts

@@ -5,6 +5,7 @@ mod histories;
 mod interruption;
 mod object_store;
 mod restore;
+mod rollbacks;
 mod upkeep;
 
 use std::{

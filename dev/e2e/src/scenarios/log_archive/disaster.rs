@@ -37,8 +37,8 @@ pub(super) async fn recover_twice_with_one_manifest(archive: &Archive<'_>, room:
     room.wait_condition("Restored", "False", &["started empty"], WAIT_TIMEOUT).await?;
     wait_archived(room).await?;
     hibernation::hibernate_and_wake(archive, room).await?;
-    let gap = room.get().await?["status"]["lastArchiveGap"].take();
-    ensure!(gap.is_null(), "the archive has a gap after waking: {gap}");
+    // The volumes could have been rolled back while no node was running, so waking starts a new lineage.
+    room.wait_condition("Archived", "True", &["has a gap", "lineage"], WAIT_TIMEOUT).await?;
 
     let (mut expected, summary) =
         recover_during_chat(archive, room, &spec).await.context("the first loss")?;

@@ -1,4 +1,4 @@
-//! Checks that hibernation flushes the log archive, and that waking continues it.
+//! Checks that hibernation flushes the log archive, and that archiving resumes after waking.
 
 use anyhow::{Result, ensure};
 use clients::flood::connect_guest;

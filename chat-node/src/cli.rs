@@ -85,7 +85,7 @@ struct ServeArguments {
     /// Name of the network, as shown to clients [default: chat].
     #[arg(long, value_name = "NAME")]
     network: Option<String>,
-    /// Start although this file, the newest of the write-ahead log, is lost. Its messages are given up.
+    /// Start even if FILE, the newest write-ahead log file, is missing or damaged. The lost messages are not recovered.
     #[arg(long, value_name = "FILE", env = "CHAT_NODE_ACCEPT_LOSS_OF")]
     accept_loss_of: Option<String>,
     #[command(flatten)]

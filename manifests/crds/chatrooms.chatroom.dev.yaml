@@ -1148,7 +1148,8 @@ spec:
                     description: |-
                       Allows a restored or recreated room to delete the files that it inherited, once they are unused. Set it
                       to the ID in the FileCleanupBlocked condition, and only if the original room and its other copies are
-                      gone, because they would lose those files too.
+                      gone, because they would lose those files too. Also accepts the value that the condition reports for files
+                      whose messages were rolled back.
                     maxLength: 200
                     minLength: 1
                     type: string

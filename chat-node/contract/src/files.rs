@@ -61,7 +61,8 @@ pub struct Files {
     pub instance: Option<String>,
     /// Allows this room to delete inherited files once they are unused. Set it to `files.ownerId` from the node's
     /// status, and only if no other room uses those files. A room that is later restored or copied from this room gets
-    /// a new owner ID, so it needs its own confirmation.
+    /// a new owner ID, so it needs its own confirmation. Also accepts the value that a cleanup reports for files whose
+    /// messages were rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt_inherited: Option<String>,
 }

@@ -132,8 +132,8 @@ pub struct Lineage(pub u32);
 impl Lineage {
     /// How far a lineage must be ahead of the clock, in seconds, to indicate that a clock jump was corrected.
     const MIN_CLOCK_JUMP_S: u32 = 3_600;
-    /// After a corrected clock jump, a new lineage skips `now_s % STEP_COUNT` numbers.
-    const STEP_COUNT: u32 = 4_096;
+    /// After a corrected clock jump, a new lineage skips `now_s % SKIP_MODULUS` numbers.
+    const SKIP_MODULUS: u32 = 4_096;
 
     /// Creates a lineage (log generation number) from the current time, in Unix seconds.
     ///
@@ -151,7 +151,7 @@ impl Lineage {
         planted_bug!(LineageFromClock => return Self::from_unix_ms(now_ms));
         let now = Self::from_unix_ms(now_ms);
         let is_clock_far_behind = self.0.saturating_sub(now.0) >= Self::MIN_CLOCK_JUMP_S;
-        let skipped = if is_clock_far_behind { now.0 % Self::STEP_COUNT } else { 0 };
+        let skipped = if is_clock_far_behind { now.0 % Self::SKIP_MODULUS } else { 0 };
         Self(self.0.saturating_add(skipped + 1)).max(now)
     }
 }

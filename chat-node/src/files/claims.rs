@@ -2,7 +2,7 @@
 //!
 //! A log that was rolled back can list a file and lack the message that shared it, while a backup still has that
 //! message. The log cannot distinguish such a file from a file that was never shared. The file storage is not rolled
-//! back with the log, so a stored claim that is newer than the file list's reveals the loss to the cleanup.
+//! back with the log, so the cleanup detects the loss when the stored claim is newer than the claim in the file list.
 //!
 //! Claims are stored in the background, so that chat continues while the storage is unavailable.
 

@@ -50,7 +50,8 @@ pub struct Files {
 
     /// Allows a restored or recreated room to delete the files that it inherited, once they are unused. Set it
     /// to the ID in the FileCleanupBlocked condition, and only if the original room and its other copies are
-    /// gone, because they would lose those files too.
+    /// gone, because they would lose those files too. Also accepts the value that the condition reports for files
+    /// whose messages were rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 200))]
     pub adopt_inherited: Option<String>,

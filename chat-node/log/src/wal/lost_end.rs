@@ -45,7 +45,7 @@ impl Wal {
             }
             marker::remove_others(&*disk, self.options.log_id, last.sequence)
         };
-        repair().map_err(|source| WalError::io("give up", &file, source))?;
+        repair().map_err(|source| WalError::io("accept the loss of", &file, source))?;
         let was_only_segment = lost.kind != LossKind::Truncated && last.sequence == lost.sequence;
         if was_only_segment {
             create_first_segment(&disk, &self.options, lost.sequence)?;

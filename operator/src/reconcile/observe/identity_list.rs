@@ -44,7 +44,7 @@ pub fn pending_update(room: &ChatRoom, observed: &Observed) -> Option<Arc<Config
     let store = describe_store(room)?;
     let identity = room.status.as_ref()?.data.as_ref()?.identity.clone()?;
     let mut entries = entries(observed);
-    // An identity that is not a valid key is not a UID. The user has chosen it, and needs no record of it.
+    // UIDs are always valid keys. Any other identity comes from the user's annotation.
     if !is_valid_key(&identity) || entries.iter().any(|(listed, _)| *listed == identity) {
         return None;
     }

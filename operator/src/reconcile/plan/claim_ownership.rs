@@ -14,11 +14,12 @@ use crate::reconcile::observe::{Observed, claims::predates_room, data_record::Da
 /// Returns a step that removes the room from the owners of the PVCs that must outlive it.
 ///
 /// The step needs no valid spec, because a room can be deleted at any time. It also corrects the owner references that
-/// older operators have set without evidence.
+/// older operators have set on PVCs of another mode, cluster or identity.
 pub fn release_step(room: &ChatRoom, observed: &Observed, view: Option<&StatefulView<'_>>) -> Option<Step> {
     let uid = room.uid()?;
-    let kept =
-        observed.all_claims().filter(|claim| !deletes_volumes(room) || !is_own(claim, room, observed, view));
+    let kept = observed
+        .all_claims()
+        .filter(|claim| !deletes_volumes(room) || !has_ownership_evidence(claim, room, observed, view));
     let mut claims = Vec::new();
     for claim in kept.chain(&observed.other_claims).filter(|claim| is_owned_by(claim, &uid)) {
         let owners = claim.owner_references().iter().filter(|owner| owner.uid != uid).cloned().collect();
@@ -37,7 +38,7 @@ pub(super) fn adopt_step(
     let owner = room.owner_ref(&()).filter(|_| deletes_volumes(room))?;
     let mut claims = Vec::new();
     for claim in observed.all_claims().filter(|claim| !is_owned_by(claim, &owner.uid)) {
-        if is_own(claim, room, observed, view) && !storage::awaits_scheduler(claim, now) {
+        if has_ownership_evidence(claim, room, observed, view) && !storage::awaits_scheduler(claim, now) {
             let owners = claim.owner_references().iter().chain([&owner]).cloned().collect();
             claims.push(ClaimOwners { claim: Target::from_object(claim.as_ref()), owners });
         }
@@ -59,7 +60,7 @@ pub(super) fn is_owned_by(claim: &PersistentVolumeClaim, room_uid: &str) -> bool
 }
 
 /// Returns whether there is evidence that the PVC of a chat node or of the managed store is this room's.
-pub fn is_own(
+pub fn has_ownership_evidence(
     claim: &PersistentVolumeClaim,
     room: &ChatRoom,
     observed: &Observed,
@@ -102,7 +103,8 @@ fn has_served_node_volume(claim: &PersistentVolumeClaim, view: &StatefulView<'_>
 /// Returns whether the room has served clients under the identity that is recorded on its managed store's PVC.
 fn has_served_store_volume(claim: &PersistentVolumeClaim, room: &ChatRoom, observed: &Observed) -> bool {
     let Some(served) = DataRecord::from_room(room, &observed.objects).identity() else { return false };
-    // An older PVC with this room's UID had no recorded identity, so the room never read what the PVC contained.
+    // If the PVC predates the room but has its UID, the operator found it without an identity. It may contain data
+    // under another identity.
     let may_have_unread_data = predates_room(claim, room) && room.metadata.uid.as_ref() == Some(&served);
     claim.annotations().get(names::IDENTITY_ANNOTATION) == Some(&served) && !may_have_unread_data
 }

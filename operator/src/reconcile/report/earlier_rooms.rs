@@ -7,6 +7,7 @@ use api::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 use kube::ResourceExt;
+use workloads::pods;
 
 use crate::reconcile::{
     observe::{Observed, identity_list, restore},
@@ -28,7 +29,8 @@ pub(super) fn volumes_kept_condition(
         claim.name_any() == names::store_pvc(&name) || names::pvc_ordinal(&name, &claim.name_any()).is_some()
     });
     let unproven = observed.all_claims().filter(|claim| {
-        claim_ownership::deletes_volumes(room) && !claim_ownership::is_own(claim, room, observed, view)
+        claim_ownership::deletes_volumes(room)
+            && !claim_ownership::has_ownership_evidence(claim, room, observed, view)
     });
     let kept: Vec<_> = of_other_mode
         .chain(unproven)
@@ -38,18 +40,22 @@ pub(super) fn volumes_kept_condition(
     if kept.is_empty() {
         return None;
     }
-    // A room without pods may be about to start on its PVCs.
-    let may_be_in_use = observed.all_claims().any(|claim| kept.contains(&claim.name_any()))
-        && (observed.pods.is_empty()
-            || observed
-                .pods
-                .iter()
-                .chain(&observed.store_pods)
-                .any(|pod| kept.contains(&names::pvc(&pod.name_any()))));
-    let when = if may_be_in_use { " after you have deleted this room" } else { "" };
+    let is_starting = !observed.pods.iter().any(|pod| pods::is_ready(pod));
+    let is_mounted = observed
+        .pods
+        .iter()
+        .chain(&observed.store_pods)
+        .any(|pod| kept.contains(&names::pvc(&pod.name_any())));
+    let may_be_needed =
+        observed.all_claims().any(|claim| kept.contains(&claim.name_any())) && (is_starting || is_mounted);
+    let precondition = if may_be_needed {
+        "This room may need the volumes, so do not delete them while it exists. To delete them afterwards"
+    } else {
+        "If you no longer need that data"
+    };
     let message = format!(
-        "PersistentVolumeClaim {} may contain an earlier room's data that this room has not served, and will not be \
-         deleted with this room. If you no longer need that data, run {}{when}",
+        "these PersistentVolumeClaims may contain an earlier room's data, and are not deleted with this room unless it \
+         serves that data: {}. {precondition}, run {}",
         kept.join(", "),
         kubectl_command(&observed.namespace, &format!("delete pvc {}", kept.join(" "))),
     );

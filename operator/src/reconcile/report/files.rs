@@ -68,7 +68,7 @@ pub(super) fn cleanup_blocked_condition(
         return carry_over_warning(old_conditions, condition_types::FILE_CLEANUP_BLOCKED);
     }
     let detail = if let Some(problem) = reports.iter().find_map(|report| report.cleanup_problem.as_ref()) {
-        let message = format!("the room cannot delete unused files, and will retry: {problem}");
+        let message = format!("the latest cleanup did not delete all unused files: {problem}");
         ReasonAndMessage::new(condition_types::FILE_CLEANUP_FAILED, message)
     } else {
         let is_adopted = |report: &FilesStatus| files.adopt_inherited.as_ref() == Some(&report.owner_id);

@@ -99,15 +99,18 @@ fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool
 /// disks are gone.
 pub(super) fn diverged_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let pods = &view.diverged_pods;
-    let first = pods.first().filter(|_| view.recovery.is_none())?;
+    if pods.is_empty() || view.recovery.is_some() {
+        return None;
+    }
     let objects: Vec<_> = pods.iter().map(|pod| format!("pvc/{} pod/{pod}", names::pvc(pod))).collect();
     Some(ReasonAndMessage::new(
         condition_types::LOG_DIVERGED,
         format!(
             "the log of {} has committed entries that the other nodes lack, probably because disks were rolled back. \
              A diverged node serves no clients, and its volume is kept. To keep the other nodes' data, run {}. To keep \
-             the data of {first} instead, back up the room, delete the PersistentVolumeClaims and pods of all other \
-             nodes, and run the command that this condition then shows",
+             the diverged data instead, back up the room, delete the PersistentVolumeClaims and pods of the nodes that have \
+             not diverged, and run the command that this condition then shows. Either choice loses the messages that \
+             only the other side has",
             pods.join(", "),
             kubectl_command(namespace, &format!("delete {}", objects.join(" "))),
         ),

@@ -165,7 +165,7 @@ pub(super) fn backed_up_condition(
                 (None, Some(_)) => condition_types::EXPIRED_BACKUPS_KEPT,
                 (None, None) => condition_types::BACKUP_STORED,
             };
-            last_text.extend(not_deleted.map(|why| format!("; expired backups could not be deleted: {why}")));
+            last_text.extend(not_deleted.map(|why| format!("; expired backups were not deleted: {why}")));
             (ConditionStatus::True, reason, last_text)
         }
     };

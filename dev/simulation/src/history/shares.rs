@@ -42,11 +42,17 @@ pub(super) struct ShareChecker {
 struct Total {
     messages: u64,
     bytes: u64,
+    /// The sum of the clock's backward steps since the first message. Correcting a clock jump can set the clock back
+    /// by up to an hour, and each bucket then needs that much longer to drain.
+    setback_ms: u64,
 }
 
 impl ShareChecker {
     pub(super) fn advance_clock(&mut self, now_ms: u64) {
         self.elapsed_ms += now_ms.saturating_sub(self.clock_ms);
+        for total in self.totals.values_mut() {
+            total.setback_ms += self.clock_ms.saturating_sub(now_ms);
+        }
         self.clock_ms = now_ms;
     }
 
@@ -73,8 +79,9 @@ impl ShareChecker {
             total.messages += 1;
             total.bytes += record.bytes();
             // A share can be exhausted by a mix of small and large messages.
-            may_exceed_share |= total.messages * MIN_SHARE_BYTES + total.bytes * MIN_SHARE_MESSAGES
-                > MIN_SHARE_MESSAGES * MIN_SHARE_BYTES;
+            let drain_ms =
+                total.messages * HOUR_MS / MIN_SHARE_MESSAGES + total.bytes * HOUR_MS / MIN_SHARE_BYTES;
+            may_exceed_share |= drain_ms + total.setback_ms > HOUR_MS;
         }
         let regular_lane = if message.kind.is_text() { Lane::Main } else { Lane::Reactions };
         ensure!(

@@ -286,7 +286,7 @@ async fn entries_to(node: &TestNode, last: &str) -> Vec<String> {
     let mut reader = node.store().reader(vec![Index(0); 3]);
     let mut texts = Vec::new();
     let deadline = time::Instant::now() + TIMEOUT;
-    while texts.last().map(String::as_str) != Some(last) {
+    while texts.iter().map(String::as_str).rfind(|text| *text != NEW_LINEAGE) != Some(last) {
         let entries = time::timeout_at(deadline, reader.next()).await;
         let entries =
             entries.unwrap_or_else(|_| panic!("timed out waiting for {last} after {texts:?}")).expect("read");

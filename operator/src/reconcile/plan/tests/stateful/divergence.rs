@@ -16,7 +16,7 @@ fn the_status_explains_a_diverged_log_until_its_volume_is_replaced() {
     report_divergence(&mut model, 2);
     assert_eq!(reason(&model, condition_types::STALLED), Some(condition_types::LOG_DIVERGED));
     let text = message(&model, condition_types::READY);
-    for part in ["rolled back", "delete pvc/data-lounge-2 pod/lounge-2", "keep the data of lounge-2"] {
+    for part in ["rolled back", "delete pvc/data-lounge-2 pod/lounge-2", "keep the diverged data"] {
         assert!(text.contains(part), "{part}: {text}");
     }
     model.lose_disk(2);

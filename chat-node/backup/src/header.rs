@@ -38,7 +38,7 @@ pub struct FileHeader {
     /// Whether an archiver was following the room's log.
     #[serde(default)]
     pub is_archived: bool,
-    /// The room's aging clock when the backup was taken. Unlike the time in the name, it never decreases along one log.
+    /// The room's aging clock when the backup was taken. Unlike the time in the name, it follows the order of the log.
     /// `None` in log files, and in backups from before release 0.7.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_time: Option<Timestamp>,

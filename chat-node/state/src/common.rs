@@ -94,7 +94,7 @@ impl CommonState {
     /// Returns the time against which expiry deadlines are checked, in Unix milliseconds.
     ///
     /// This is the time of the last log entry minus any unconfirmed forward clock jump, so a wrong clock does
-    /// not expire data early. The result never decreases.
+    /// not expire data early. The result decreases only when a jump is corrected, by at most an hour.
     pub(crate) fn expiry_time_ms(&self) -> u64 {
         self.unconfirmed_jump.corrected_time_ms(self.time_ms)
     }

@@ -206,6 +206,16 @@ features! {
     Profiles = 7,
     /// Managed accounts whose [names are not nicks](../chat/accounts.md#names-that-are-not-nicks), such as `zoe.mueller`.
     DerivedManagedNames = 7,
+
+    /// [Suspended accounts](../chat/accounts.md#when-a-colleague-leaves).
+    Suspension = 8,
+    /// Server operator status and sessions [end with their source](../chat/permissions.md#when-a-right-ends), including
+    /// the sessions that are disconnected at the time.
+    AccessRevocation = 8,
+    /// A kick removes an account with all its nicks.
+    AccountKicks = 8,
+    /// Ranks in a channel [end with their source](../chat/permissions.md#when-a-right-ends), under all nicks of the account.
+    AccountRanks = 8,
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ pub(crate) mod multiline;
 pub(crate) mod names;
 pub(crate) mod nick_service;
 mod params;
+pub(crate) mod people;
 pub(crate) mod preferences;
 pub(crate) mod profiles;
 pub(crate) mod read_marker;

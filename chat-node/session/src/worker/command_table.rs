@@ -20,6 +20,7 @@ use crate::{
         multiline::handle_batch,
         names::handle_names,
         nick_service::{handle_nickserv, register_own_nick},
+        people::handle_people,
         preferences::{handle_accept, handle_mute, handle_notify, handle_silence},
         profiles::handle_profile,
         read_marker::handle_markread,
@@ -177,6 +178,7 @@ static COMMANDS: &[CommandInfo] = &[
     command("PASS", "[<account>:]<password>")
         .required_params(1)
         .unregistered_handler(|cx, line, _| handle_pass(cx, line)),
+    command("PEOPLE", "<name>").required_params(1).handler(|cx, line, _| handle_people(cx, line)),
     command("PING", "<token>")
         .unregistered_handler(|cx, line, _| handle_ping(cx, line))
         .handler(|cx, line, _| handle_ping(cx, line)),

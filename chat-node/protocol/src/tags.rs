@@ -47,6 +47,13 @@ impl<'a> Tags<'a> {
         self.iter().rev().find(|tag| tag.key == key).map(|tag| unescape(tag.value))
     }
 
+    /// Returns the msgid that a reply or a reaction refers to, in wire format. `+reply` takes precedence over
+    /// `+draft/reply`.
+    pub fn reply_target(&self) -> Option<&'a str> {
+        let find = |key| self.iter().rfind(|tag| tag.key == key);
+        find("+reply").or_else(|| find("+draft/reply")).map(|tag| tag.value)
+    }
+
     /// Iterates over the client-only tags, whose keys start with `+`. Only these tags are relayed with a
     /// message.
     pub fn client_only(&self) -> impl Iterator<Item = Tag<'a>> + use<'a> {

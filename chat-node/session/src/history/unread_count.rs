@@ -204,8 +204,7 @@ impl<Source: UnreadSource> Counter<'_, Source> {
         if invited_channel.as_deref().is_some_and(is_joined) {
             return;
         }
-        let parent = tags.get("+reply").or_else(|| tags.get("+draft/reply"));
-        let parent = parent.and_then(|msgid| message_key(msgid.parse().ok()?));
+        let parent = tags.reply_target().and_then(|msgid| message_key(msgid.parse().ok()?));
         let unread = UnreadMessage { key, time_ms: record.event.time_ms, parent, is_direct_notice };
         if invited_channel.is_some() || self.source.is_mention(target, message, &self.folded_names) {
             tally.unread += 1;

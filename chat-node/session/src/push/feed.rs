@@ -180,7 +180,7 @@ fn may_have_recipients(room: &RoomView, message: &PushMessage) -> bool {
 }
 
 fn parent_query(room: &RoomView, message: &PushMessage) -> Option<Query> {
-    let msgid = message.tag("+reply").or_else(|| message.tag("+draft/reply"))?.parse().ok()?;
+    let msgid = Tags::from_raw(&message.content.tags).reply_target()?.parse().ok()?;
     let (shard, position) = room.replicas.resolve_msgid(msgid)?;
     let part = room.replicas.shard(shard).conversation_part(message.conversation);
     Some(room.replicas.history_query([part], PageRange::Only(position), 1))

@@ -56,10 +56,12 @@ impl Record {
     pub fn referenced_msgids(&self) -> impl Iterator<Item = MsgId> {
         let with_tags = self.message().filter(|(_, message)| !message.tags.is_empty());
         let list = with_tags.and_then(|(_, message)| {
-            let value = |key| Some(Tags::from_raw(&message.tags).iter().rfind(|tag| tag.key == key)?.value);
+            let tags = Tags::from_raw(&message.tags);
             match message.kind {
-                MessageKind::Privmsg | MessageKind::Notice => value("+chatroom.dev/replaces"),
-                MessageKind::Tagmsg => value("+reply").or_else(|| value("+draft/reply")),
+                MessageKind::Privmsg | MessageKind::Notice => {
+                    tags.iter().rfind(|tag| tag.key == "+chatroom.dev/replaces").map(|tag| tag.value)
+                }
+                MessageKind::Tagmsg => tags.reply_target(),
                 // A redaction stores space-separated fields instead of tags, starting with the msgid.
                 MessageKind::Redact => message.tags.split(' ').next(),
                 MessageKind::Topic => None,

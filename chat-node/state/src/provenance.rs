@@ -9,7 +9,8 @@ use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{ChannelCommand, Command, DirectoryCommand},
+    channels::action::UserAction,
+    command::{Command, DirectoryCommand},
     common::CommonState,
     directory::DataId,
     entry::Proposal,
@@ -230,7 +231,7 @@ fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
         Command::Directory(DirectoryCommand::RegisterBeforeOpen { .. }) => true,
         // Background jobs propose some of the commands below too.
         _ if proposal.origin.is_none() => false,
-        Command::Channel(command) => changes_channel(command),
+        Command::Channel(_) => UserAction::of(&proposal.command).is_some_and(changes_channel),
         Command::Directory(command) => matches!(
             command,
             DirectoryCommand::RegisterAccount { .. }
@@ -249,26 +250,23 @@ fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
     }
 }
 
-fn changes_channel(command: &ChannelCommand) -> bool {
-    match command {
-        ChannelCommand::AsServerOperator(inner) => changes_channel(inner),
-        _ => matches!(
-            command,
-            ChannelCommand::Topic { .. }
-                | ChannelCommand::Kick { .. }
-                | ChannelCommand::KickAccount { .. }
-                | ChannelCommand::Mode { .. }
-                | ChannelCommand::Redact { .. }
-                | ChannelCommand::RedactAsAccount { .. }
-                | ChannelCommand::Register { .. }
-                | ChannelCommand::SetAccess { .. }
-                | ChannelCommand::Unregister { .. }
-                | ChannelCommand::Keep { .. }
-                | ChannelCommand::JoinAndKeep { .. }
-                | ChannelCommand::Transfer { .. }
-                | ChannelCommand::Archive { .. }
-                | ChannelCommand::Reopen { .. }
-        ),
+fn changes_channel(action: UserAction<'_>) -> bool {
+    match action {
+        UserAction::Join(join) => join.founder.is_some(),
+        UserAction::Part { .. } | UserAction::Invite(_) => false,
+        UserAction::Message { .. }
+        | UserAction::Redact(_)
+        | UserAction::SetTopic { .. }
+        | UserAction::Kick(_)
+        | UserAction::KickAbsent { .. }
+        | UserAction::Mode { .. }
+        | UserAction::Register { .. }
+        | UserAction::Keep { .. }
+        | UserAction::Transfer { .. }
+        | UserAction::SetAccess { .. }
+        | UserAction::Unregister { .. }
+        | UserAction::Archive { .. }
+        | UserAction::Reopen { .. } => true,
     }
 }
 

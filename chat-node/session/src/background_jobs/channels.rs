@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use chat_protocol::mode::Flag;
 use chat_state::{
-    channels::ChannelShard,
-    command::{ChannelCommand, ChannelFlag, Command, CommonCommand},
+    channels::{ChannelShard, action::ServerAction},
+    command::{ChannelFlag, Command, CommonCommand},
     history_share::HistoryShare,
     ids::Incarnation,
 };
@@ -28,12 +28,12 @@ pub(super) fn set_declared_modes(room: &RoomView, shard: &ChannelShard, job_requ
         let flags = letters.chars().filter_map(Flag::from_letter).map(channel_flag);
         let missing: Vec<ChannelFlag> =
             flags.filter(|flag| flag.min_feature_level() <= shard.level() && !channel.has(*flag)).collect();
-        let key = key.clone().filter(|key| channel.key.as_ref() != Some(key));
+        let key = key.as_deref().filter(|key| channel.key.as_deref() != Some(key));
         let flood = flood.filter(|limit| shard.flood_limit(channel.id) != Some(*limit));
         if !missing.is_empty() || key.is_some() || flood.is_some() {
             let by = Arc::from(&*room.config.server_name);
-            let command = ChannelCommand::SetModes { channel: channel.id, flags: missing, key, flood, by };
-            job_requests.request_once(Job::Modes(channel.id), shard.shard(), Command::Channel(command));
+            let action = ServerAction::SetModes { channel: channel.id, flags: &missing, key, flood, by: &by };
+            job_requests.request_action(Job::Modes(channel.id), shard, action);
         }
     }
 }

@@ -2,8 +2,8 @@
 //! space when storage is full.
 
 use chat_state::{
-    channels::ChannelShard,
-    command::{ChannelCommand, Command, CommonCommand},
+    channels::{ChannelShard, action::ServerAction},
+    command::{Command, CommonCommand},
     deletions::{Deletion, DeletionTarget, GracePeriod, INITIAL_GRACE_PERIOD_MS},
 };
 use contract::deletion::{DeletionId, DeletionKind};
@@ -133,10 +133,8 @@ impl Deletions {
             shard = shard.0,
             "storage is full: removing the oldest messages that exceed the lowered history limits before the grace period expires"
         );
-        let command = ChannelCommand::ShedHistory {
-            through: step.through,
-            until_ms: now.unix_ms + SHED_REQUEST_TTL_MS,
-        };
-        job_requests.request_once(Job::Shed(shard), shard, Command::Channel(command));
+        let action =
+            ServerAction::ShedHistory { through: step.through, until_ms: now.unix_ms + SHED_REQUEST_TTL_MS };
+        job_requests.request_action(Job::Shed(shard), room.replicas.shard(shard), action);
     }
 }

@@ -33,7 +33,8 @@ use std::{
 use chat_features::{Feature, FeatureLevel};
 use chat_state::{
     channels::CopyCursor,
-    command::{ChannelCommand, Command, CommonCommand, DirectoryCommand},
+    channels::action::ServerAction,
+    command::{Command, CommonCommand, DirectoryCommand},
     deletions::GracePeriod,
     directory::{Directory, Tolerance},
     entry::Request,
@@ -495,8 +496,11 @@ impl BackgroundJobs {
         // Check only one shard per second, since a shard may have many registered channels.
         let shard = &shards[usize::try_from(now.unix_ms / 1000).unwrap_or_default() % shards.len()];
         for channel in shard.abandoned_channels(directory) {
-            let command = Command::Channel(ChannelCommand::UnregisterOrphaned { channel });
-            job_requests.request_once(Job::Abandon(channel), shard.shard(), command);
+            job_requests.request_action(
+                Job::Abandon(channel),
+                shard,
+                ServerAction::UnregisterOrphaned { channel },
+            );
         }
     }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use chat_state::{
-    channels::ChannelShard,
-    command::{ChannelCommand, Command, DirectoryCommand, MemberRank, ProviderCommand},
+    channels::{ChannelShard, action::ServerAction},
+    command::{Command, DirectoryCommand, MemberRank, ProviderCommand},
     ids::ShardId,
 };
 
@@ -35,12 +35,13 @@ pub(super) fn sync_provider_rights(room: &RoomView, job_requests: &mut JobReques
             let set =
                 account.is_some_and(|account| room.is_configured_channel_operator(account, &channel.name));
             if set != member.has(MemberRank::Operator) {
-                let (nick, by) = (found.nick.clone(), Arc::from(&*room.config.server_name));
-                let command = ChannelCommand::SetProviderRank { channel: channel.id, user, nick, set, by };
-                job_requests.request_once(
+                let by = &Arc::from(&*room.config.server_name);
+                let action =
+                    ServerAction::SetProviderRank { channel: channel.id, user, nick: &found.nick, set, by };
+                job_requests.request_action(
                     Job::LendRank(channel.id, user),
-                    channel.id.shard,
-                    Command::Channel(command),
+                    room.replicas.shard(channel.id.shard),
+                    action,
                 );
             }
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chat_state::{
+    channels::{ChannelShard, action::ServerAction},
     command::{Command, MemoryShortage},
     deletions::DeletionTarget,
     entry::Request,
@@ -60,6 +61,11 @@ impl JobRequests<'_> {
         self.requested_at
             .get(job)
             .is_some_and(|at_ms| self.now.monotonic_ms.saturating_sub(*at_ms) < RETRY_AFTER_MS)
+    }
+
+    /// Like [`Self::request_once`], for an action in a channel shard.
+    pub(super) fn request_action(&mut self, job: Job, shard: &ChannelShard, action: ServerAction<'_>) {
+        self.request_once(job, shard.shard(), action.encode(shard.level()));
     }
 
     /// Queues `command` for `shard`, unless `job` is [pending](Self::is_pending).

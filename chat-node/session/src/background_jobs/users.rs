@@ -1,11 +1,9 @@
 //! Cleanup jobs for users who have left and accounts that were deleted.
 
-use std::sync::Arc;
-
 use chat_features::Feature;
 use chat_state::{
-    channels::ChannelShard,
-    command::{ChannelCommand, Command, DirectoryCommand},
+    channels::action::{Heir, RemoveUser, ServerAction},
+    command::{Command, DirectoryCommand},
     directory::ClosingUser,
     ids::{ShardId, UserId},
 };
@@ -38,40 +36,29 @@ pub(super) fn remove_closing_user(
         return;
     }
     let mut forgotten = Vec::new();
-    for shard in &closing.user.shards {
-        match room.replicas.shard(*shard).removal_position(user, closing.at) {
-            Some(at) => forgotten.push((*shard, at)),
-            None => {
-                let (prefix, reason) = (Arc::clone(&closing.user.prefix), closing.reason.clone());
-                let (directory, level) = (room.replicas.directory(), room.replicas.shard(*shard).level());
-                let command = match directory.account_of_closing_user(user) {
-                    // Wait for the shard's feature level, which is about to catch up with the directory
-                    // shard's.
-                    Some(_) if !level.supports(Feature::AccountOwnership) => continue,
-                    None if directory.is_former_user_retained(user)
-                        && level.supports(Feature::PersistentConversations) =>
-                    {
-                        ChannelCommand::ForgetSignedInUser { user, closing: closing.at, prefix, reason }
-                    }
-                    account if level.supports(Feature::QuitCauses) => ChannelCommand::RemoveUser {
-                        user,
-                        account,
-                        closing: closing.at,
-                        prefix,
-                        cause: closing.cause,
-                    },
-                    Some(account) => ChannelCommand::ForgetUserOfAccount {
-                        account,
-                        user,
-                        closing: closing.at,
-                        prefix,
-                        reason,
-                    },
-                    None => ChannelCommand::ForgetUser { user, closing: closing.at, prefix, reason },
-                };
-                job_requests.request_once(Job::Forget(user, *shard), *shard, Command::Channel(command));
-            }
+    let directory = room.replicas.directory();
+    for &id in &closing.user.shards {
+        let shard = room.replicas.shard(id);
+        if let Some(at) = shard.removal_position(user, closing.at) {
+            forgotten.push((id, at));
+            continue;
         }
+        let heir = match directory.account_of_closing_user(user) {
+            // Wait for the shard's feature level, which is about to catch up with the directory shard's.
+            Some(_) if !shard.level().supports(Feature::AccountOwnership) => continue,
+            Some(account) => Heir::Account(account),
+            None if directory.is_former_user_retained(user) => Heir::UnnumberedAccount,
+            None => Heir::None,
+        };
+        let removal = RemoveUser {
+            user,
+            heir,
+            closing: closing.at,
+            prefix: &closing.user.prefix,
+            cause: closing.cause,
+            reason: &closing.reason,
+        };
+        job_requests.request_action(Job::Forget(user, id), shard, ServerAction::RemoveUser(removal));
     }
     if forgotten.len() == closing.user.shards.len() {
         let command = Command::Directory(DirectoryCommand::ReleaseNick { user, forgotten });
@@ -93,11 +80,9 @@ pub(super) fn propagate_account_deletions(room: &RoomView, job_requests: &mut Jo
                 command,
             );
         }
-        for shard in
-            unaware.filter(|shard| shard.level().supports(Feature::AccountOwnership)).map(ChannelShard::shard)
-        {
-            let command = ChannelCommand::RemoveAccount { account, ended: ended.clone() };
-            job_requests.request_once(Job::EndAccount(account, shard), shard, Command::Channel(command));
+        for shard in unaware.filter(|shard| shard.level().supports(Feature::AccountOwnership)) {
+            let action = ServerAction::RemoveAccount { account, ended };
+            job_requests.request_action(Job::EndAccount(account, shard.shard()), shard, action);
         }
     }
 }
@@ -115,8 +100,8 @@ pub(super) fn drop_ids_of_ended_sessions(room: &RoomView, job_requests: &mut Job
         let ended = shard.ended_sessions_with_message_ids(directory);
         let sessions: Vec<_> = ended.take(MAX_SESSIONS_PER_CLEANUP).collect();
         if !sessions.is_empty() {
-            let command = Command::Channel(ChannelCommand::DropMessageIds { sessions });
-            job_requests.request_once(Job::DropMessageIds(shard.shard()), shard.shard(), command);
+            let action = ServerAction::DropMessageIds { sessions: &sessions };
+            job_requests.request_action(Job::DropMessageIds(shard.shard()), shard, action);
         }
     }
 }
@@ -140,8 +125,7 @@ pub(super) fn erase_legacy_messages(room: &RoomView, job_requests: &mut JobReque
     let mut is_done = true;
     for shard in room.replicas.channels().iter().filter(|shard| shard.has_messages_of(users)) {
         is_done = false;
-        let command = ChannelCommand::Erase { users: users.clone() };
-        job_requests.request_once(Job::Erase(shard.shard()), shard.shard(), Command::Channel(command));
+        job_requests.request_action(Job::Erase(shard.shard()), shard, ServerAction::Erase { users });
     }
     if is_done {
         let command = DirectoryCommand::ConfirmErasure { users: users.clone() };

@@ -1,6 +1,7 @@
 //! The context in which a client's command runs and its replies are sent.
 
 use chat_state::{
+    channels::action::{Authority, UserAction},
     command::{Command, DirectoryCommand},
     entry::Origin,
     ids::ShardId,
@@ -138,6 +139,14 @@ impl CommandContext<'_> {
             kind,
             label,
         });
+    }
+
+    /// Like [`Self::propose`], for an action in a channel shard. Uses the user's server operator status where it applies.
+    pub(crate) fn propose_action(&mut self, shard: ShardId, action: UserAction<'_>, kind: PendingKind) {
+        let is_unprivileged = matches!(action, UserAction::Message { .. } | UserAction::Part { .. });
+        let authority =
+            if is_unprivileged { Authority::Member } else { self.room.authority_of(self.identity.user) };
+        self.propose(shard, action.encode(authority, self.room.replicas.shard(shard).level()), kind);
     }
 
     pub(crate) fn next_origin(&mut self) -> Origin {

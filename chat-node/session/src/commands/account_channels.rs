@@ -3,9 +3,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use chat_protocol::{Capability, LineWriter, casemap, wire_sizes};
+use chat_protocol::{Capability, LineWriter, wire_sizes};
 use chat_state::{
-    command::{ChannelCommand, Command, JoiningAccount, NamedAccount},
+    channels::action::ServerAction,
+    command::{JoiningAccount, NamedAccount},
     ids::{ShardId, UserId},
 };
 
@@ -49,7 +50,7 @@ pub(super) fn announce_account_to_shard(cx: &mut CommandContext<'_>, shard: Shar
     let Some(NamedAccount { number: account, .. }) = cx.room.account_for_shard(shard, user) else { return };
     let found = cx.room.replicas.shard(shard);
     if found.known_account_of(user) != Some(account) && found.channels_of(user).next().is_some() {
-        cx.propose_untracked(shard, None, Command::Channel(ChannelCommand::LinkAccount { user, account }));
+        cx.propose_untracked(shard, None, ServerAction::LinkAccount { user, account }.encode(found.level()));
     }
 }
 
@@ -70,10 +71,9 @@ pub(super) fn check_memory_for_join(cx: &mut CommandContext<'_>, channel: &str) 
 pub(super) fn is_rejoin(cx: &CommandContext<'_>, channel: &str) -> bool {
     let room = cx.room;
     let shard = room.replicas.shard_of(channel);
-    let is_listed = room.account_for_shard(shard, cx.identity.user).is_some_and(|account| {
-        let mut names = room.replicas.shard(shard).channels_of_account(account.number);
-        names.any(|name| casemap::eq_ignore_case(name, channel))
-    });
+    let is_listed = room
+        .account_for_shard(shard, cx.identity.user)
+        .is_some_and(|account| room.replicas.shard(shard).is_in_channel_list(account.number, channel));
     is_listed && room.replicas.find_channel(channel).is_some()
 }
 
@@ -82,18 +82,10 @@ pub(super) fn is_rejoin(cx: &CommandContext<'_>, channel: &str) -> bool {
 pub(super) fn remove_from_account_channels(cx: &mut CommandContext<'_>, user: UserId, channel: &str) {
     let shard = cx.room.replicas.shard_of(channel);
     let Some(NamedAccount { number: account, .. }) = cx.room.account_for_shard(shard, user) else { return };
-    if cx
-        .room
-        .replicas
-        .shard(shard)
-        .channels_of_account(account)
-        .any(|name| casemap::eq_ignore_case(name, channel))
-    {
-        cx.propose_untracked(
-            shard,
-            None,
-            Command::Channel(ChannelCommand::PartAccount { account, name: channel.to_owned() }),
-        );
+    let found = cx.room.replicas.shard(shard);
+    if found.is_in_channel_list(account, channel) {
+        let action = ServerAction::PartAccount { account, name: channel };
+        cx.propose_untracked(shard, None, action.encode(found.level()));
     }
 }
 

@@ -2,13 +2,15 @@
 
 use std::{mem, sync::Arc};
 
-use chat_features::Feature;
 use chat_protocol::{Capability, Line, casemap, name, numeric};
 use chat_state::{
-    channels::Channel,
-    command::{ChannelCommand, ChannelFlag, Command, Message, MessageKind, Target},
+    channels::{
+        Channel,
+        action::{Join, UserAction},
+    },
+    command::{ChannelFlag, Message, MessageKind, Target},
     directory::Account,
-    ids::{ChannelId, ShardId, UserId},
+    ids::{ShardId, UserId},
 };
 
 use crate::{
@@ -156,33 +158,23 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
             continue;
         }
         let shard = cx.room.replicas.shard_of(&name);
-        let (prefix, real_name) = (
-            Arc::clone(&user.prefix),
-            cx.room.replicas.directory().real_name_of(cx.identity.user).to_owned(),
-        );
-        let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
         let directory = cx.room.replicas.directory();
         let address = directory.hidden_address(cx.identity.user);
         let address = address.map(|_| cx.connection().client_info.host.as_str().into());
         let account = directory.account_of(cx.identity.user).map(|account| Arc::clone(&account.name));
         let has_identity = address.is_some() || account.is_some();
-        let command = if has_identity && cx.room.replicas.shard(shard).level().supports(Feature::ExtendedBans)
-        {
-            let identity = chat_state::command::Identity { address, account };
-            ChannelCommand::JoinWithIdentity { identity, join: Box::new(join) }
-        } else {
-            join
+        let identity = has_identity.then_some(chat_state::command::Identity { address, account });
+        let join = Join {
+            name: &name,
+            key: key.as_deref(),
+            prefix: &user.prefix,
+            real_name: directory.real_name_of(cx.identity.user),
+            identity: identity.as_ref(),
+            entrant: prepare_account_join(cx, cx.identity.user, &name),
+            founder: founder.as_ref(),
         };
-        let command = match prepare_account_join(cx, cx.identity.user, &name) {
-            Some(entrant) if let Some(founder) = founder => {
-                ChannelCommand::JoinAndKeep { founder, entrant, join: Box::new(command) }
-            }
-            Some(entrant) => ChannelCommand::JoinAsAccount { entrant, join: Box::new(command) },
-            None => command,
-        };
-        let command = cx.room.with_operator_privileges(cx.identity, command);
         let rest = if is_concurrent { JoinTargets::new() } else { mem::take(&mut targets) };
-        cx.propose(shard, Command::Channel(command), PendingKind::Join { name, rest });
+        cx.propose_action(shard, UserAction::Join(join), PendingKind::Join { name: name.clone(), rest });
         channel_count += 1;
     }
     rejected_count
@@ -193,14 +185,14 @@ pub(crate) fn handle_part(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     if !cx.check_log_writable("PART") {
         return;
     }
-    let reason = line.params.non_empty(1).map(str::to_owned);
+    let reason = line.params.non_empty(1);
     let names = split_unique_names(names);
-    if let Some(reason) = &reason {
+    if let Some(reason) = reason {
         cx.connection_mut().rate_limit.charge_for_size(reason.len(), 1, names.len());
     }
     for name in names {
         match require_channel(cx, name).filter(|channel| check_membership(cx, channel)) {
-            Some(channel) => leave_channel(cx, &channel, reason.clone()),
+            Some(channel) => leave_channel(cx, &channel, reason),
             None => remove_from_account_channels(cx, cx.identity.user, name),
         }
     }
@@ -213,12 +205,12 @@ fn part_all(cx: &mut CommandContext<'_>) {
     }
 }
 
-fn leave_channel(cx: &mut CommandContext<'_>, channel: &ChannelRef, reason: Option<String>) {
+fn leave_channel(cx: &mut CommandContext<'_>, channel: &ChannelRef, reason: Option<&str>) {
     let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
     announce_account_to_shard(cx, channel.id.shard, cx.identity.user);
-    let command = ChannelCommand::Part { channel: channel.id, reason, prefix };
+    let action = UserAction::Part { channel: channel.id, reason, prefix: &prefix };
     let kind = PendingKind::Part { name: channel.name.to_string() };
-    cx.propose(channel.id.shard, Command::Channel(command), kind);
+    cx.propose_action(channel.id.shard, action, kind);
 }
 
 pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) {
@@ -231,36 +223,25 @@ pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) {
                 return;
             }
             let limit = usize::from(cx.room.replicas.directory().settings().limits.topic_length);
-            let topic = name::truncate(text, limit).to_owned();
-            let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
-            let command = topic_command(cx, channel.id, topic, prefix);
-            let command = cx.room.with_operator_privileges(cx.identity, command);
-            let kind = PendingKind::Topic { name: channel.name.to_string() };
-            cx.propose(channel.id.shard, Command::Channel(command), kind);
+            propose_topic(cx, &channel, name::truncate(text, limit));
         }
     }
 }
 
-/// Returns the command that sets a topic. It also stores the change in history if the feature level allows that.
-fn topic_command(
-    cx: &CommandContext<'_>,
-    channel: ChannelId,
-    topic: String,
-    prefix: Arc<str>,
-) -> ChannelCommand {
-    if !cx.room.replicas.shard(channel.shard).level().supports(Feature::TopicHistory) {
-        return ChannelCommand::Topic { channel, topic, prefix };
-    }
-    let message = Message {
+fn propose_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, topic: &str) {
+    let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
+    let channel = channel_ref.id;
+    let record = Arc::new(Message {
         kind: MessageKind::Topic,
         prefix,
         to_nick: String::new(),
-        text: topic,
+        text: topic.to_owned(),
         tags: String::new(),
         id: None,
         attribution: attribution_for(cx, channel.shard, &Target::Channel { channel, min_rank: None }),
-    };
-    ChannelCommand::SetTopic { channel, message: Arc::new(message) }
+    });
+    let action = UserAction::SetTopic { channel, topic, prefix: &record.prefix, record: Some(&record) };
+    cx.propose_action(channel.shard, action, PendingKind::Topic { name: channel_ref.name.to_string() });
 }
 
 fn show_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) {

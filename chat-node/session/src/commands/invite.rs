@@ -2,7 +2,10 @@
 
 use chat_features::Feature;
 use chat_protocol::{Line, MsgId, numeric, tags};
-use chat_state::command::{ChannelCommand, Command, Invitee};
+use chat_state::{
+    channels::action::{Invite, UserAction},
+    command::Invitee,
+};
 
 use crate::{
     clients::context::CommandContext,
@@ -72,13 +75,15 @@ fn invite_to(cx: &mut CommandContext<'_>, nick: &str, channel_name: &str) -> Opt
     }
     let (prefix, shard) = (cx.room.replicas.prefix_of(cx.identity)?, channel_ref.id.shard);
     let kind = PendingKind::Invite { name: channel_ref.name.to_string(), nick: target_nick.clone() };
-    let mut command = ChannelCommand::Invite { channel: channel_ref.id, target, target_nick, prefix };
-    if cx.room.shard_tracks_accounts(shard) {
-        let invitee = Invitee { prefix: invitee_prefix, account: cx.room.account_for_shard(shard, target) };
-        command = ChannelCommand::InviteWithIdentity { invitee, invite: Box::new(command) };
-    }
-    let command = cx.room.with_operator_privileges(cx.identity, command);
-    cx.propose(shard, Command::Channel(command), kind);
+    let invitee = Invitee { prefix: invitee_prefix, account: cx.room.account_for_shard(shard, target) };
+    let invite = Invite {
+        channel: channel_ref.id,
+        target,
+        target_nick: &target_nick,
+        prefix: &prefix,
+        invitee: Some(&invitee),
+    };
+    cx.propose_action(shard, UserAction::Invite(invite), kind);
     Some(LineOutcome::Done)
 }
 

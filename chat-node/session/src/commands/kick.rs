@@ -2,7 +2,7 @@
 
 use chat_protocol::{Line, name, numeric};
 use chat_state::{
-    command::{ChannelCommand, Command},
+    channels::action::{Kick, UserAction},
     ids::UserId,
 };
 
@@ -49,11 +49,9 @@ fn kick_one(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, nick: &str, r
     }
     let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
     let kind = PendingKind::Kick { name: channel_ref.name.to_string(), nick: target_nick.clone() };
-    let reason = reason.to_owned();
     announce_account_to_shard(cx, channel_ref.id.shard, target);
-    let command = ChannelCommand::Kick { channel: channel_ref.id, target, target_nick, reason, prefix };
-    let command = cx.room.with_operator_privileges(cx.identity, command);
-    cx.propose(channel_ref.id.shard, Command::Channel(command), kind);
+    let kick = Kick { channel: channel_ref.id, target, target_nick: &target_nick, reason, prefix: &prefix };
+    cx.propose_action(channel_ref.id.shard, UserAction::Kick(kick), kind);
 }
 
 /// Handles a KICK of an account that is not currently in the channel. Revokes the account's invitation or
@@ -85,8 +83,6 @@ fn kick_absent_account(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, ni
     let success_notice =
         format!("{name} was not in {channel}, and is no longer invited or remembered there.");
     let kind = PendingKind::Registration { name: channel.to_string(), success_notice };
-    let command =
-        cx.room.with_operator_privileges(cx.identity, ChannelCommand::KickAccount { channel: id, account });
-    cx.propose(id.shard, Command::Channel(command), kind);
+    cx.propose_action(id.shard, UserAction::KickAbsent { channel: id, account }, kind);
     true
 }

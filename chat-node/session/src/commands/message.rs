@@ -5,9 +5,10 @@ use std::{mem, ops::ControlFlow, sync::Arc};
 use chat_features::Feature;
 use chat_protocol::{Capability, Line, Numeric, Tags, multiline::MultilineError, name, numeric};
 use chat_state::{
+    channels::action::UserAction,
     command::{
-        Attribution, ChannelCommand, Command, DirectoryCommand, MAX_REACTION_BYTES, MemberRank, Message,
-        MessageKind, Target, reaction_bytes,
+        Attribution, DirectoryCommand, MAX_REACTION_BYTES, MemberRank, Message, MessageKind, Target,
+        reaction_bytes,
     },
     ids::{PersonId, ShardId, UserId},
 };
@@ -257,7 +258,7 @@ fn propose_message(cx: &mut CommandContext<'_>, recipient: Recipient, draft: &Me
     let message = Arc::new(draft.to_message(prefix, to_nick, attribution_for(cx, shard, &target)));
     let away = away.filter(|_| draft.kind == MessageKind::Privmsg);
     let kind = PendingKind::Message { verb: verb(draft.kind), target: raw_target, id: draft.id, away };
-    cx.propose(shard, Command::Channel(ChannelCommand::Message { target, message }), kind);
+    cx.propose_action(shard, UserAction::Message { target: &target, message: &message }, kind);
 }
 
 /// Sends a NOTICE from this user to `recipient`.

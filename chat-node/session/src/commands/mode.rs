@@ -10,9 +10,9 @@ use chat_protocol::{
     name, numeric, wire_sizes,
 };
 use chat_state::{
+    channels::action::UserAction,
     command::{
-        ChannelCommand, Command, DirectoryCommand, FloodLimit, ListKind, MemberRank, ModeChange, Preference,
-        UserModes,
+        Command, DirectoryCommand, FloodLimit, ListKind, MemberRank, ModeChange, Preference, UserModes,
     },
     ids::ShardId,
 };
@@ -214,10 +214,9 @@ fn propose_modes(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, changes:
     }
     lines.push(line);
     for changes in lines.into_iter().filter(|changes| !changes.is_empty()) {
-        let command = ChannelCommand::Mode { channel: channel_ref.id, changes, prefix: prefix.clone() };
-        let command = cx.room.with_operator_privileges(cx.identity, command);
+        let action = UserAction::Mode { channel: channel_ref.id, changes: &changes, prefix: &prefix };
         let kind = PendingKind::Mode { name: channel_ref.name.to_string() };
-        cx.propose(channel_ref.id.shard, Command::Channel(command), kind);
+        cx.propose_action(channel_ref.id.shard, action, kind);
     }
 }
 

@@ -8,8 +8,11 @@ use std::sync::Arc;
 use chat_features::Feature;
 use chat_protocol::{Line, multiline::split_pieces, name, wire_sizes::MAX_BODY_TEXT_BYTES};
 use chat_state::{
-    channels::history::{ConversationKey, ConversationPart, PageRange, Query, Record, RecordFilter},
-    command::{Attribution, ChannelCommand, Command, Message, MessageKind, Target},
+    channels::{
+        action::{Redact, UserAction},
+        history::{ConversationKey, ConversationPart, PageRange, Query, Record, RecordFilter},
+    },
+    command::{Attribution, Message, MessageKind, Target},
     ids::{PersonId, UserId},
     outcome::Refusal,
 };
@@ -146,15 +149,18 @@ fn propose_redaction(
         id: None,
         attribution,
     });
-    let original = Box::new((ConversationKey::for_message(sender, sent_to, sent), original.stamp()));
+    let original = &(ConversationKey::for_message(sender, sent_to, sent), original.stamp());
     let is_archived = matches!(target, Target::Channel { channel, .. } if replicas.is_archived(channel));
-    let mut command = ChannelCommand::Redact { original, is_own: is_by_author, target, message };
-    if is_archived && let Some(account) = replicas.acting_account(user) {
-        command = ChannelCommand::RedactAsAccount { account, redact: Box::new(command) };
-    }
-    let command = cx.room.with_operator_privileges(cx.identity, command);
+    let account = replicas.acting_account(user).filter(|_| is_archived);
+    let redact = Redact {
+        original,
+        is_own: is_by_author,
+        target: &target,
+        message: &message,
+        account: account.as_ref(),
+    };
     let kind = PendingKind::Redact { target: written.to_owned(), msgid: msgid.to_owned() };
-    cx.propose(shard, Command::Channel(command), kind);
+    cx.propose_action(shard, UserAction::Redact(redact), kind);
 }
 
 /// Returns the ID of a user that currently represents `person` (an account or a guest). If there are

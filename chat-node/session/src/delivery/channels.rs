@@ -4,8 +4,11 @@ use std::{borrow::Cow, sync::Arc};
 
 use chat_protocol::{Capability, numeric};
 use chat_state::{
-    channels::LARGE_CHANNEL_THRESHOLD,
-    command::{ChannelCommand, Command, CommonCommand, MemberRank, MessageKind, ModeChange, Target},
+    channels::{
+        LARGE_CHANNEL_THRESHOLD,
+        action::{RemoveUser, ServerAction, UserAction},
+    },
+    command::{Command, CommonCommand, MemberRank, MessageKind, ModeChange, Target},
     entry::Proposal,
     event::{Event, EventKind},
     ids::{ChannelId, ShardId, UserId},
@@ -47,8 +50,8 @@ impl Delivery {
         shard: ShardId,
         command: &Command,
     ) {
-        let Command::Channel(command) = command else { return };
-        let Some(user) = command.removed_user().filter(|_| !shard.is_directory()) else { return };
+        let action = ServerAction::of(command).filter(|_| !shard.is_directory());
+        let Some(ServerAction::RemoveUser(RemoveUser { user, .. })) = action else { return };
         let channels = room.replicas.shard(shard).channels_of(user);
         self.hidden_before_removal =
             channels.filter(|channel| Visibility::of(room, *channel, user) == Visibility::Hidden).collect();
@@ -337,18 +340,14 @@ pub(crate) fn on_registration_changed(
     proposal: &Proposal,
     requester: Option<&Requester>,
 ) {
-    let command = match &proposal.command {
-        Command::Channel(ChannelCommand::AsServerOperator(command)) => command,
-        Command::Channel(command) => command,
-        _ => return,
-    };
-    if !matches!(command, ChannelCommand::SetAccess { .. } | ChannelCommand::KickAccount { .. }) {
+    let action = UserAction::of(&proposal.command);
+    if !matches!(action, Some(UserAction::SetAccess { .. } | UserAction::KickAbsent { .. })) {
         announce_channel_info(room, clients, channel);
     }
     let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
     let PendingKind::Registration { name, success_notice } = &pending.kind else { return };
     clients.reply_to(room, requester.reply_target()).notice_from(Service::ChanServ, success_notice);
-    if let ChannelCommand::Transfer { to, .. } = command {
+    if let Some(UserAction::Transfer { to, .. }) = action {
         let channel = ChannelRef { id: channel, name: name.as_str().into() };
         for user in room.replicas.directory().users_of_account(&to.name) {
             grant_entitled_rank(room, &mut clients.proposals, user, &channel);

@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 use chat_features::Feature;
 use chat_protocol::{multiline::wrap_at_spaces, wire_sizes::MAX_BODY_TEXT_BYTES};
 use chat_state::{
-    command::{ChannelCommand, Command, HookMessage, HookRate, IdempotencyKey},
+    channels::action::ServerAction,
+    command::{HookMessage, HookRate, IdempotencyKey},
     outcome::{Outcome, Refusal},
 };
 
@@ -83,13 +84,11 @@ impl Hooks {
         let addressees = post.addressees.clone();
         match self.prepare_hook_message(room, post) {
             Ok(message) => {
-                let shard = message.channel.shard;
-                proposals.push(
-                    room,
-                    shard,
-                    None,
-                    Command::Channel(command(room, message, addressees.as_deref())),
-                );
+                let tags =
+                    addressees.map(|addressees| addressees.to_tags(room, &message.text)).unwrap_or_default();
+                let action = ServerAction::PostHookMessage { message: &message, tags: &tags };
+                let command = action.encode(room.replicas.min_channel_shard_level());
+                proposals.push(room, message.channel.shard, None, command);
             }
             Err(result) => self.results.push((request, result)),
         }
@@ -170,19 +169,6 @@ impl Hooks {
         let result =
             reject_reason.map(|reason| (message.request, HookResult::Unavailable(reason.to_owned())));
         self.results.extend(result);
-    }
-}
-
-/// Returns the command that posts `message`. A room whose feature level cannot store the addressees gets only the text.
-fn command(room: &RoomView, message: HookMessage, addressees: Option<&HookAddressees>) -> ChannelCommand {
-    let can_store_addressees = room.replicas.min_channel_shard_level().supports(Feature::HookAddressees);
-    let addressees = addressees.filter(|_| can_store_addressees);
-    let tags = addressees.map(|addressees| addressees.to_tags(room, &message.text)).unwrap_or_default();
-    let message = Box::new(message);
-    if tags.is_empty() {
-        ChannelCommand::PostHookMessage(message)
-    } else {
-        ChannelCommand::PostTaggedHookMessage { message, tags }
     }
 }
 

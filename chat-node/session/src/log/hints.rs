@@ -5,7 +5,8 @@
 //! acknowledged earlier.
 
 use chat_state::{
-    command::{ChannelCommand, Command, DirectoryCommand, Target},
+    channels::action::UserAction,
+    command::{Command, DirectoryCommand, Target},
     entry::Request,
     hint::Hint,
     ids::UserId,
@@ -38,17 +39,19 @@ pub(crate) fn wakeup_hint_for(room: &RoomView, requests: &[Request]) -> Hint {
 /// all nodes must be woken.
 fn add_recipient_nodes(replicas: &Replicas, request: &Request, hint: &mut Hint) -> Option<()> {
     let sender = request.origin?.user;
-    match &request.command {
-        Command::Channel(ChannelCommand::Message { target: Target::Channel { channel, .. }, .. }) => {
+    if let Command::Directory(DirectoryCommand::MarkRead { .. }) = request.command {
+        return add_account_nodes(replicas, sender, hint);
+    }
+    let UserAction::Message { target, .. } = UserAction::of(&request.command)? else { return None };
+    match target {
+        Target::Channel { channel, .. } => {
             let members = &replicas.channel_by_id(*channel)?.members;
             add_user_nodes(replicas, members.len(), members.users(), hint)
         }
-        Command::Channel(ChannelCommand::Message { target: Target::User { user }, .. }) => {
+        Target::User { user } => {
             add_account_nodes(replicas, sender, hint)?;
             add_account_nodes(replicas, *user, hint)
         }
-        Command::Directory(DirectoryCommand::MarkRead { .. }) => add_account_nodes(replicas, sender, hint),
-        _ => None,
     }
 }
 

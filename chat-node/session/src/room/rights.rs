@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use chat_protocol::{Folded, casemap};
 use chat_state::{
-    command::{Attestation, ChannelCommand, Fact, MemberRank},
+    channels::action::Authority,
+    command::{Attestation, Fact, MemberRank},
     directory::{Account, AccountKind},
     ids::{SessionId, UserId},
 };
@@ -16,7 +17,6 @@ use chat_state::{
 use crate::{
     room::{RoomView, replicas::ChannelRef},
     sign_in_rules::Rule,
-    types::Identity,
 };
 
 impl RoomView {
@@ -150,17 +150,9 @@ impl RoomView {
         self.replicas.directory().is_server_operator(user) && !self.has_revoked_operator_rights(user)
     }
 
-    /// Wraps `command` so that it runs with server operator privileges, if the user is a server operator.
-    pub(crate) fn with_operator_privileges(
-        &self,
-        identity: Identity,
-        command: ChannelCommand,
-    ) -> ChannelCommand {
-        if self.is_server_operator(identity.user) {
-            ChannelCommand::AsServerOperator(Box::new(command))
-        } else {
-            command
-        }
+    /// Returns the authority with which `user` joins and moderates channels.
+    pub(crate) fn authority_of(&self, user: UserId) -> Authority {
+        if self.is_server_operator(user) { Authority::ServerOperator } else { Authority::Member }
     }
 
     /// Returns whether `user` is a server operator, or is signed in to an account that may become one.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use chat_state::{
-    command::{ChannelCommand, Command, DirectoryCommand},
+    channels::action::ServerAction,
+    command::{Command, DirectoryCommand},
     entry::{Entry, Origin, Proposal, Request},
     hint::Hint,
     ids::{Lineage, Position, PositionStatus, ShardId},
@@ -113,8 +114,7 @@ impl Worker {
         let mut requester = take_requester(&mut self.clients, shard, proposal);
         let is_from_this_node = self.room.incarnation == Some(proposal.producer.incarnation);
         if is_from_this_node
-            && let Command::Channel(command) = &proposal.command
-            && let Some(message) = command.hook_message()
+            && let Some(ServerAction::PostHookMessage { message, .. }) = ServerAction::of(&proposal.command)
         {
             self.hooks.on_outcome(&self.room, &mut self.clients.counters, message, &outcome);
         }
@@ -212,13 +212,9 @@ impl Worker {
             (None, Command::Directory(command)) => command
                 .session_to_open()
                 .and_then(|open| self.registrations.take_waiting_connection(&self.clients, open.request)),
-            (
-                None,
-                Command::Channel(
-                    ChannelCommand::PostHookMessage(message)
-                    | ChannelCommand::PostTaggedHookMessage { message, .. },
-                ),
-            ) => {
+            (None, _)
+                if let Some(ServerAction::PostHookMessage { message, .. }) = ServerAction::of(command) =>
+            {
                 return self.hooks.fail_hook_request(message, reject_reason);
             }
             // Background jobs are retried by their owner.

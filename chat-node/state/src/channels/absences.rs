@@ -86,7 +86,7 @@ impl ChannelShard {
     /// Returns the rank that a rejoined member had before losing the connection, if that rank has not been
     /// restored yet.
     pub fn rank_to_restore(&self, channel: ChannelId, user: UserId) -> Option<MemberRank> {
-        self.absences.ranks_to_restore.get(&(channel, user)).copied()
+        self.tables.absences.ranks_to_restore.get(&(channel, user)).copied()
     }
 
     /// Saves a disconnected member's rank (such as operator), so that it can be restored on rejoin. If this
@@ -120,16 +120,18 @@ impl ChannelShard {
         let is_last = found.members.len() == 1 && found.declared_topic.is_none();
         let is_temporary = self.is_temporary(found);
         if let Some(rank) = rank {
-            self.absences
+            self.tables
+                .absences
                 .ranks
                 .insert((until_ms, channel, member_key(prefix, self.known_account_of(user))), rank);
-            self.absences.limit_ranks(|deadline_ms| (deadline_ms > latest_ordinary_ms) == is_outage);
+            self.tables.absences.limit_ranks(|deadline_ms| (deadline_ms > latest_ordinary_ms) == is_outage);
         }
         if is_outage && is_temporary {
             self.retain_channel_until(channel, until_ms);
         } else if is_last && !is_outage {
-            self.absences.channels.insert(channel, until_ms);
+            self.tables.absences.channels.insert(channel, until_ms);
             let ordinary = self
+                .tables
                 .absences
                 .channels
                 .iter()
@@ -150,8 +152,8 @@ impl ChannelShard {
     ) {
         let until_ms = self.expiry_time_ms().saturating_add(self.settings().resume_window_ms);
         let latest_ordinary_ms = self.latest_ordinary_deadline_ms();
-        self.absences.ranks.insert((until_ms, channel, member_key(prefix, account)), rank);
-        self.absences.limit_ranks(|deadline_ms| deadline_ms <= latest_ordinary_ms);
+        self.tables.absences.ranks.insert((until_ms, channel, member_key(prefix, account)), rank);
+        self.tables.absences.limit_ranks(|deadline_ms| deadline_ms <= latest_ordinary_ms);
     }
 
     /// Retains every temporary channel for the deletion grace period. Called when the shard is restored.
@@ -167,14 +169,14 @@ impl ChannelShard {
     }
 
     fn retain_channel_until(&mut self, channel: ChannelId, until_ms: u64) {
-        self.absences.channels.remove_through(channel, until_ms);
-        self.absences.channels.insert(channel, until_ms);
+        self.tables.absences.channels.remove_through(channel, until_ms);
+        self.tables.absences.channels.insert(channel, until_ms);
     }
 
     fn is_temporary(&self, channel: &Channel) -> bool {
         channel.declared_topic.is_none()
             && self.registration(channel.id).is_none()
-            && !self.undeclared.contains_key(&channel.id)
+            && !self.tables.undeclared.contains_key(&channel.id)
     }
 
     /// Returns whether the deletion grace period is longer than the resume window. If it is not, an outage is treated
@@ -210,10 +212,11 @@ impl ChannelShard {
             |proposal: &Proposal| self.producers().get(proposal.producer.incarnation).is_some();
         match self.time_ms().checked_sub(previous_time_ms) {
             // A clock that was ahead has been corrected.
-            None => self.absences.map_deadlines(|until_ms| until_ms.min(latest_ms)),
+            None => self.tables.absences.map_deadlines(|until_ms| until_ms.min(latest_ms)),
             Some(_) if entry.proposals.iter().any(is_from_known_node) => {}
             Some(gap_ms) => {
-                self.absences
+                self.tables
+                    .absences
                     .map_deadlines(|until_ms| until_ms.saturating_add(gap_ms).min(latest_ms).max(until_ms));
             }
         }
@@ -223,7 +226,7 @@ impl ChannelShard {
     pub(super) fn extend_outage_deadlines(&mut self, previous_period_ms: u64) {
         let added_ms = self.grace_period().period_ms.saturating_sub(previous_period_ms);
         let (latest_ordinary_ms, latest_ms) = (self.latest_ordinary_deadline_ms(), self.outage_deadline_ms());
-        self.absences.map_deadlines(|until_ms| {
+        self.tables.absences.map_deadlines(|until_ms| {
             if until_ms > latest_ordinary_ms {
                 until_ms.saturating_add(added_ms).min(latest_ms).max(until_ms)
             } else {
@@ -234,7 +237,7 @@ impl ChannelShard {
 
     /// Returns whether a channel is temporarily retained because members lost their connection.
     pub(super) fn is_retained_for_absent_member(&self, channel: ChannelId) -> bool {
-        self.absences.channels.contains(channel)
+        self.tables.absences.channels.contains(channel)
     }
 
     /// Updates the state retained for disconnected members when `user` joins `channel`.
@@ -248,35 +251,41 @@ impl ChannelShard {
         prefix: &str,
         account: Option<AccountNumber>,
     ) {
-        self.absences.channels.remove_through(channel, self.latest_ordinary_deadline_ms());
+        self.tables.absences.channels.remove_through(channel, self.latest_ordinary_deadline_ms());
         let keys = [member_key(prefix, None), member_key(prefix, account)];
         let is_same = |key: &&(u64, ChannelId, String)| key.1 == channel && keys.contains(&key.2);
-        if let Some(key) = self.absences.ranks.keys().rev().find(is_same).cloned()
-            && let Some(rank) = self.absences.ranks.remove(&key)
+        if let Some(key) = self.tables.absences.ranks.keys().rev().find(is_same).cloned()
+            && let Some(rank) = self.tables.absences.ranks.remove(&key)
         {
-            self.absences.ranks_to_restore.insert((channel, user), rank);
+            self.tables.absences.ranks_to_restore.insert((channel, user), rank);
         }
     }
 
     /// Cancels the pending restoration of a rejoined member's rank. Called when the member is given a rank or
     /// leaves the channel.
     pub(super) fn clear_rank_to_restore(&mut self, channel: ChannelId, user: UserId) {
-        self.absences.ranks_to_restore.remove(&(channel, user));
+        self.tables.absences.ranks_to_restore.remove(&(channel, user));
     }
 
     /// Removes the expired ranks and empty channels that were retained for disconnected members.
     pub(super) fn expire_absences(&mut self) {
         let now_ms = self.expiry_time_ms();
-        while self.absences.ranks.first_key_value().is_some_and(|((until_ms, ..), _)| *until_ms <= now_ms) {
-            self.absences.ranks.pop_first();
+        while self
+            .tables
+            .absences
+            .ranks
+            .first_key_value()
+            .is_some_and(|((until_ms, ..), _)| *until_ms <= now_ms)
+        {
+            self.tables.absences.ranks.pop_first();
         }
-        while self.absences.channels.iter().next().is_some_and(|(until_ms, _)| until_ms <= now_ms) {
+        while self.tables.absences.channels.iter().next().is_some_and(|(until_ms, _)| until_ms <= now_ms) {
             self.release_oldest_empty_channel();
         }
     }
 
     fn release_oldest_empty_channel(&mut self) {
-        if let Some(channel) = self.absences.channels.pop_first() {
+        if let Some(channel) = self.tables.absences.channels.pop_first() {
             self.remove_channel_if_unused(channel);
         }
     }

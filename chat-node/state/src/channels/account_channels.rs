@@ -6,37 +6,83 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
     channels::ChannelShard,
     command::ChannelFlag,
-    event::EventKind,
     ids::{AccountNumber, ChannelId, Position, UserId},
     names::folded,
-    outcome::Refusal,
     shared_map::SharedMap,
     shared_text::SharedText,
     small_map::SmallMap,
     visits,
 };
 
-/// The channels that each account has joined, keyed by account and then by case-folded channel name.
-///
-/// Only stored once the feature level supports `Feature::AccountChannels`.
-pub(super) type AccountChannels = SharedMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
+/// The channel lists, keyed by account and then by case-folded channel name.
+type Lists = SharedMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
 
-/// The inverse of [`AccountChannels`], used to list the accounts that have joined a channel.
-pub(super) type AccountsByChannel = SharedMap<(ChannelId, AccountNumber)>;
+/// The channels that each account has joined, indexed by account and by channel.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(from = "Lists")]
+pub(super) struct AccountChannels {
+    lists: Lists,
+    /// Derived from `lists`, and not stored.
+    by_channel: SharedMap<(ChannelId, AccountNumber)>,
+}
 
-pub(super) fn index_accounts_by_channel(account_channels: &AccountChannels) -> AccountsByChannel {
-    let mut index = AccountsByChannel::default();
-    for (account, channels) in account_channels.iter() {
-        for (_, entry) in channels.iter() {
-            index.insert((entry.channel, *account), ());
+impl AccountChannels {
+    fn get(&self, account: AccountNumber, name: &str) -> Option<&AccountChannel> {
+        self.lists.get(&account)?.get(&channel_name_key(name))
+    }
+
+    /// Adds or replaces an entry. If the list then exceeds `max_channels`, drops its oldest entry.
+    fn insert(&mut self, account: AccountNumber, entry: AccountChannel, max_channels: usize) {
+        // An existing entry may refer to an earlier channel with the same name.
+        self.remove(account, &entry.name);
+        self.by_channel.insert((entry.channel, account), ());
+        let list = Arc::make_mut(self.lists.get_or_default(&account));
+        list.insert(channel_name_key(&entry.name), entry);
+        if list.len() > max_channels
+            && let Some((_, oldest)) = list.iter().min_by_key(|(_, found)| found.joined)
+        {
+            let name = Arc::clone(&oldest.name);
+            self.remove(account, &name);
         }
     }
-    index
+
+    /// Removes an entry. Takes a name instead of an ID, because the channel may no longer exist.
+    pub(super) fn remove(&mut self, account: AccountNumber, name: &str) -> Option<AccountChannel> {
+        let list = self.lists.get_mut(&account)?;
+        let removed = Arc::make_mut(list).remove(&channel_name_key(name))?;
+        self.by_channel.remove(&(removed.channel, account));
+        if list.is_empty() {
+            self.lists.remove(&account);
+        }
+        Some(removed)
+    }
+
+    pub(super) fn remove_account(&mut self, account: AccountNumber) {
+        for (_, entry) in self.lists.remove(&account).unwrap_or_default().iter() {
+            self.by_channel.remove(&(entry.channel, account));
+        }
+    }
+}
+
+impl From<Lists> for AccountChannels {
+    fn from(lists: Lists) -> Self {
+        let mut by_channel = SharedMap::default();
+        for (account, list) in lists.iter() {
+            by_channel.extend(list.iter().map(|(_, entry)| ((entry.channel, *account), ())));
+        }
+        Self { lists, by_channel }
+    }
+}
+
+impl Serialize for AccountChannels {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.lists.serialize(serializer)
+    }
 }
 
 /// A channel that an account has joined, with the account's permission to rejoin it.
@@ -76,11 +122,18 @@ fn channel_name_key(name: &str) -> SharedText {
 impl ChannelShard {
     /// Returns the names of the channels in this shard that are in the account's channel list.
     pub fn channels_of_account(&self, account: AccountNumber) -> impl Iterator<Item = &Arc<str>> {
-        self.account_channels
+        self.tables
+            .account_channels
+            .lists
             .get(&account)
             .into_iter()
             .flat_map(|channels| channels.iter())
             .map(|(_, found)| &found.name)
+    }
+
+    /// Returns whether the account's channel list has a channel called `name`, which may no longer exist.
+    pub fn is_in_channel_list(&self, account: AccountNumber, name: &str) -> bool {
+        self.tables.account_channels.get(account, name).is_some()
     }
 
     /// Returns the accounts that have `channel` in their channel list, whether or not they are connected.
@@ -90,12 +143,11 @@ impl ChannelShard {
 
     /// Returns whether `account` is one of the [accounts of `channel`](Self::accounts_of_channel).
     pub fn is_account_of_channel(&self, channel: ChannelId, account: AccountNumber) -> bool {
-        self.indexes.accounts_by_channel.contains_key(&(channel, account))
+        self.tables.account_channels.by_channel.contains_key(&(channel, account))
     }
 
     fn account_channel(&self, account: AccountNumber, channel: ChannelId) -> Option<&AccountChannel> {
-        let found =
-            self.account_channels.get(&account)?.get(&channel_name_key(&self.channel(channel)?.name))?;
+        let found = self.tables.account_channels.get(account, &self.channel(channel)?.name)?;
         (found.channel == channel).then_some(found)
     }
 
@@ -109,7 +161,7 @@ impl ChannelShard {
         channel: ChannelId,
         first: AccountNumber,
     ) -> impl Iterator<Item = AccountNumber> {
-        let entries = self.indexes.accounts_by_channel.keys_from(move |key| *key < (channel, first));
+        let entries = self.tables.account_channels.by_channel.keys_from(move |key| *key < (channel, first));
         let entries = entries.take_while(move |(other, _)| *other == channel);
         entries.inspect(|_| visits::record(1)).map(|(_, account)| *account)
     }
@@ -150,19 +202,7 @@ impl ChannelShard {
             invite_exempt_at: (earlier.invite_only || exemptions.invite_only).then_some(at),
             key_exempt_at: (earlier.key || exemptions.key).then_some(at),
         };
-        // An existing entry may refer to an earlier channel with the same name.
-        let _ = self.remove_account_channel_by_name(account, &entry.name);
-        self.indexes.accounts_by_channel.insert((channel, account), ());
-        let channels = Arc::make_mut(self.account_channels.get_or_default(&account));
-        channels.insert(channel_name_key(&entry.name), entry);
-        if channels.len() > max_channels
-            && let Some(oldest) = channels
-                .iter()
-                .min_by_key(|(_, found)| found.joined)
-                .map(|(_, found)| Arc::clone(&found.name))
-        {
-            let _ = self.remove_account_channel_by_name(account, &oldest);
-        }
+        self.tables.account_channels.insert(account, entry, max_channels);
     }
 
     /// Records that `user` joined `channel` without the invitation (`+i`) or key (`+k`) that it requires.
@@ -181,7 +221,7 @@ impl ChannelShard {
             key: exemptions.key || found.key.is_none(),
         };
         if !(exemptions.invite_only && exemptions.key) {
-            self.user_accounts.exemptions_at_join.insert((user, channel), exemptions);
+            self.tables.user_accounts.exemptions_at_join.insert((user, channel), exemptions);
         }
     }
 
@@ -200,8 +240,10 @@ impl ChannelShard {
         else {
             return;
         };
-        let (at_join, admission) =
-            (self.user_accounts.exemptions_at_join.get(&(user, channel)), self.admission_state(channel));
+        let (at_join, admission) = (
+            self.tables.user_accounts.exemptions_at_join.get(&(user, channel)),
+            self.admission_state(channel),
+        );
         let exemptions = JoinExemptions {
             invite_only: at_join.is_none_or(|had| had.invite_only)
                 || admission.is_some_and(|admission| admission.invite_only_at > joined),
@@ -220,30 +262,7 @@ impl ChannelShard {
 
     pub(super) fn remove_account_channel(&mut self, account: AccountNumber, channel: ChannelId) {
         if let Some(name) = self.channel(channel).map(|found| Arc::clone(&found.name)) {
-            let _ = self.remove_account_channel_by_name(account, &name);
+            self.tables.account_channels.remove(account, &name);
         }
-    }
-
-    /// Removes all channels from the account's channel list.
-    pub(super) fn clear_account_channels(&mut self, account: AccountNumber) {
-        for (_, entry) in self.account_channels.remove(&account).unwrap_or_default().iter() {
-            self.indexes.accounts_by_channel.remove(&(entry.channel, account));
-        }
-    }
-
-    /// Removes a channel from the account's channel list. Takes a name instead of an ID, because the channel
-    /// may no longer exist.
-    pub(super) fn remove_account_channel_by_name(
-        &mut self,
-        account: AccountNumber,
-        name: &str,
-    ) -> Result<EventKind, Refusal> {
-        let channels = self.account_channels.get_mut(&account).ok_or(Refusal::NoChange)?;
-        let removed = Arc::make_mut(channels).remove(&channel_name_key(name)).ok_or(Refusal::NoChange)?;
-        self.indexes.accounts_by_channel.remove(&(removed.channel, account));
-        if channels.is_empty() {
-            self.account_channels.remove(&account);
-        }
-        Ok(EventKind::Noted)
     }
 }

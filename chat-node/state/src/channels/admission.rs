@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use chat_features::Feature;
 use chat_protocol::mask::account_pattern;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,7 @@ use crate::{
     channels::{
         Authority, Channel, ChannelShard, ListEntry,
         account_channels::JoinExemptions,
+        action::Join,
         channel::{MAX_INVITATIONS, MaskSubject},
     },
     command::{
@@ -48,11 +50,11 @@ pub(super) struct AdmissionState {
 
 impl ChannelShard {
     pub(super) fn admission_state(&self, channel: ChannelId) -> Option<&AdmissionState> {
-        self.admission_states.get(&channel).map(|admission| &**admission)
+        self.tables.admission_states.get(&channel).map(|admission| &**admission)
     }
 
     fn admission_state_mut(&mut self, channel: ChannelId) -> &mut AdmissionState {
-        Arc::make_mut(self.admission_states.get_or_default(&channel))
+        Arc::make_mut(self.tables.admission_states.get_or_default(&channel))
     }
 
     pub(super) fn migrate_legacy_invitations(&mut self) {
@@ -120,6 +122,16 @@ impl ChannelShard {
         let admission = self.check_admission(channel, (UserId::HOOK, &subject), exemptions, Some(entrant));
         self.has_account_channel(entrant.account, channel.id)
             && matches!(admission, Ok(()) | Err(Refusal::ChannelFull))
+    }
+
+    /// Checks that the channel's bans, modes and member limit allow `join` without server operator status.
+    pub fn check_join(&self, channel: &Channel, user: UserId, join: &Join<'_>) -> Result<(), Refusal> {
+        let subject = self.mask_subject(join.prefix, join.identity);
+        if !self.level().supports(Feature::AccountOwnership) {
+            return channel.check_legacy_admission(user, &subject, join.key);
+        }
+        let exemptions = self.join_exemptions(channel, user, join.key, join.entrant);
+        self.check_admission(channel, (user, &subject), exemptions, join.entrant)
     }
 
     /// Checks that a non-member may join the channel, given its bans, modes and member limit.
@@ -272,12 +284,12 @@ impl ChannelShard {
     /// Revokes all channel access of a deleted account, so that the next owner of its name does not inherit
     /// any.
     pub(super) fn revoke_account_access(&mut self, account: AccountNumber, ended: &DeletedAccount) {
-        self.clear_account_channels(account);
+        self.tables.account_channels.remove_account(account);
         let names_account =
             |entry: &ListEntry| is_account_mask_from_period(entry, &ended.name, Some(ended.name_period));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {
             self.remove_invitation(channel, PersonId::Account(account));
-            self.remove_account_from_archive(channel, account);
+            self.tables.registry.remove_former_account(channel, account);
             for kind in [ListKind::Exception, ListKind::Invitation] {
                 if self.channel(channel).is_some_and(|found| found.list(kind).iter().any(names_account)) {
                     self.channel_mut(channel).list_mut(kind).retain(|entry| !names_account(entry));

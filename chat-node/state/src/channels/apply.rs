@@ -7,11 +7,11 @@ use chat_features::Feature;
 
 use crate::{
     channels::{
-        Authority, ChannelShard, CopyCursor, MAX_TIMESTAMP_LEAD_MS, direct_message_copies::OriginalMessage,
+        Authority, ChannelShard, MAX_TIMESTAMP_LEAD_MS,
+        action::{ChannelAction, ServerAction, UserAction},
         history::MessageStamp,
     },
-    command::{ChannelCommand, Command, CommonCommand, Target},
-    compatibility,
+    command::{Command, CommonCommand, Target},
     deletions::DeletionTarget,
     entry::{Entry, Origin, Proposal},
     event::{Event, EventKind},
@@ -85,191 +85,99 @@ impl ChannelShard {
         }
         match &proposal.command {
             Command::Common(command) => self.execute_common_command(command).map(|kind| (None, kind)),
-            Command::Channel(ChannelCommand::Erase { users }) => {
-                self.erase_messages_of(users).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::ForgetSignedInUser { user, closing, prefix, reason }) => {
-                self.retain_direct_conversations(*user);
-                let kind = self.forget(*user, *closing, prefix, compatibility::quit_cause(reason))?;
-                Ok((Some(*user), kind))
-            }
-            Command::Channel(ChannelCommand::ForgetUserOfAccount {
-                account,
-                user,
-                closing,
-                prefix,
-                reason,
-            }) => {
-                self.transfer_to_account(*user, *account);
-                let kind = self.forget(*user, *closing, prefix, compatibility::quit_cause(reason))?;
-                Ok((Some(*user), kind))
-            }
-            Command::Channel(ChannelCommand::RemoveUser { user, account, closing, prefix, cause }) => {
-                if let Some(account) = account {
-                    self.transfer_to_account(*user, *account);
+            Command::Channel(command) => match ChannelAction::decode(command) {
+                Some(ChannelAction::Server(action)) => self.execute_server_action(action),
+                Some(ChannelAction::User { action, authority }) => {
+                    let origin = self.validate_session(proposal)?;
+                    let kind =
+                        self.execute_user_action(origin, proposal.directory_position, action, authority)?;
+                    Ok((Some(origin.user), kind))
                 }
-                let kind = self.forget(*user, *closing, prefix, *cause)?;
-                Ok((Some(*user), kind))
-            }
-            Command::Channel(ChannelCommand::LinkAccount { user, account }) => {
-                self.link_user_to_account(*user, *account).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::PartAccount { account, name }) => {
-                self.remove_account_channel_by_name(*account, name).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::RemoveAccount { account, ended }) => {
-                self.delete_account(*account, ended).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::ForgetUser { user, closing, prefix, reason }) => {
-                let kind = self.forget(*user, *closing, prefix, compatibility::quit_cause(reason))?;
-                Ok((Some(*user), kind))
-            }
-            Command::Channel(ChannelCommand::CopyDirectMessage {
-                source,
-                lineage,
-                position,
-                sender,
-                recipient,
-                time_ms,
-                message,
-            }) => {
-                let cursor = CopyCursor { lineage: *lineage, position: *position };
-                let original = OriginalMessage {
-                    source: *source,
-                    cursor,
-                    sender: *sender,
-                    recipient: *recipient,
-                    time_ms: *time_ms,
-                    message,
-                };
-                self.apply_copy(&original).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::GrantRank { channel, user, nick, rank, by }) => {
-                self.grant_rank(*channel, (*user, nick), *rank, by).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::SetProviderRank { channel, user, nick, set, by }) => {
-                self.set_provider_rank(*channel, (*user, nick), *set, by).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::SetModes { channel, flags, key, flood, by }) => {
-                self.set_modes(*channel, flags, key.as_ref(), *flood, by).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::DropMessageIds { sessions }) => {
-                self.drop_message_ids(sessions).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::UnregisterOrphaned { channel }) => {
-                self.unregister_orphaned(*channel).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::ShedHistory { through, until_ms }) => {
-                self.shed_history(*through, *until_ms).map(|kind| (None, kind))
-            }
-            Command::Channel(ChannelCommand::PostHookMessage(post)) => {
-                self.post_hook_message(post, "").map(|kind| (Some(UserId::HOOK), kind))
-            }
-            Command::Channel(ChannelCommand::PostTaggedHookMessage { message, tags }) => {
-                self.post_hook_message(message, tags).map(|kind| (Some(UserId::HOOK), kind))
-            }
-            Command::Channel(command) => {
-                let origin = self.validate_session(proposal)?;
-                let kind = self.execute_user_command(origin, proposal.directory_position, command)?;
-                Ok((Some(origin.user), kind))
-            }
+                None => {
+                    // The session is recorded, as it is for every other rejected command.
+                    self.validate_session(proposal)?;
+                    Err(Refusal::Malformed)
+                }
+            },
             Command::Directory(_) => Err(Refusal::Malformed),
         }
     }
 
-    /// Executes a channel command that a user has sent. Rejects commands that only the server may issue.
-    fn execute_user_command(
+    fn execute_server_action(&mut self, action: ServerAction<'_>) -> Result<Effect, Refusal> {
+        let kind = match action {
+            ServerAction::RemoveUser(removal) => return Ok((Some(removal.user), self.forget(removal)?)),
+            ServerAction::PostHookMessage { message, tags } => {
+                return Ok((Some(UserId::HOOK), self.post_hook_message(message, tags)?));
+            }
+            ServerAction::LinkAccount { user, account } => self.link_user_to_account(user, account)?,
+            ServerAction::PartAccount { account, name } => {
+                self.tables.account_channels.remove(account, name).ok_or(Refusal::NoChange)?;
+                EventKind::Noted
+            }
+            ServerAction::RemoveAccount { account, ended } => self.delete_account(account, ended)?,
+            ServerAction::Erase { users } => self.erase_messages_of(users)?,
+            ServerAction::CopyDirectMessage(original) => self.apply_copy(&original)?,
+            ServerAction::GrantRank { channel, user, nick, rank, by } => {
+                self.grant_rank(channel, (user, nick), rank, by)?
+            }
+            ServerAction::SetProviderRank { channel, user, nick, set, by } => {
+                self.set_provider_rank(channel, (user, nick), set, by)?
+            }
+            ServerAction::SetModes { channel, flags, key, flood, by } => {
+                self.set_modes(channel, flags, key, flood, by)?
+            }
+            ServerAction::UnregisterOrphaned { channel } => self.unregister_orphaned(channel)?,
+            ServerAction::DropMessageIds { sessions } => self.drop_message_ids(sessions)?,
+            ServerAction::ShedHistory { through, until_ms } => self.shed_history(through, until_ms)?,
+        };
+        Ok((None, kind))
+    }
+
+    fn execute_user_action(
         &mut self,
         origin: Origin,
         directory_position: Position,
-        command: &ChannelCommand,
+        action: UserAction<'_>,
+        authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let user = origin.user;
-        let (command, authority) = match command {
-            ChannelCommand::AsServerOperator(command) => (&**command, Authority::ServerOperator),
-            command => (command, Authority::Member),
-        };
-        self.reject_change_of_archive(command)?;
-        match command {
-            ChannelCommand::Join { .. } | ChannelCommand::JoinWithIdentity { .. } => {
-                self.join((user, directory_position), command, None, authority)
-            }
-            ChannelCommand::JoinAsAccount { entrant, join } => {
-                self.join((user, directory_position), join, Some(*entrant), authority)
-            }
-            ChannelCommand::JoinAndKeep { founder, entrant, join } => {
-                self.join_and_keep((user, directory_position), join, *entrant, founder, authority)
-            }
-            ChannelCommand::Part { channel, reason, prefix } => {
-                self.part(user, *channel, reason.as_deref(), prefix)
-            }
-            ChannelCommand::Message { target, message } => {
+        self.reject_change_of_archive(&action)?;
+        match action {
+            UserAction::Join(join) => self.join((user, directory_position), join, authority),
+            UserAction::Part { channel, reason, prefix } => self.part(user, channel, reason, prefix),
+            UserAction::Message { target, message } => {
                 self.apply_message(origin, directory_position, target, message)
             }
-            ChannelCommand::Redact { .. } => self.redact(origin, command, None, authority),
-            ChannelCommand::RedactAsAccount { account, redact } => {
-                self.redact(origin, redact, Some(account), authority)
+            UserAction::Redact(redact) => self.redact(origin, redact, authority),
+            UserAction::SetTopic { channel, topic, prefix, record } => match record {
+                Some(message) => self.apply_stored_topic(origin, channel, message, authority),
+                None => self.apply_topic(user, channel, topic, prefix, authority),
+            },
+            UserAction::Kick(kick) => self.kick(user, kick, authority),
+            UserAction::KickAbsent { channel, account } => {
+                self.kick_absent_account(user, channel, account, authority)
             }
-            ChannelCommand::Archive { channel, account, prefix } => self.archive_channel(
-                (user, directory_position),
-                *channel,
-                account.as_ref(),
-                prefix,
-                authority,
-            ),
-            ChannelCommand::Reopen { channel, account, prefix } => {
-                self.reopen_channel(user, *channel, account.as_ref(), prefix, authority)
+            UserAction::Mode { channel, changes, prefix } => {
+                self.apply_mode(user, channel, changes, prefix, authority)
             }
-            ChannelCommand::Topic { channel, topic, prefix } => {
-                self.apply_topic(user, *channel, topic, prefix, authority)
+            UserAction::Invite(invite) => self.invite((user, directory_position), invite, authority),
+            UserAction::Register { channel, founder } => {
+                self.register(user, channel, founder, directory_position, authority)
             }
-            ChannelCommand::SetTopic { channel, message } => {
-                self.apply_stored_topic(origin, *channel, message, authority)
+            UserAction::Keep { channel, founder } => {
+                self.keep(user, channel, founder, directory_position, authority)
             }
-            ChannelCommand::Kick { channel, target, target_nick, reason, prefix } => {
-                self.kick(user, *channel, (*target, target_nick), reason, prefix, authority)
+            UserAction::Transfer { channel, by, to } => self.transfer(channel, by, to, authority),
+            UserAction::SetAccess { channel, by, account, rank } => {
+                self.set_access(channel, by, account, rank, authority)
             }
-            ChannelCommand::Mode { channel, changes, prefix } => {
-                self.apply_mode(user, *channel, changes, prefix, authority)
+            UserAction::Unregister { channel, by } => self.unregister(channel, by, authority),
+            UserAction::Archive { channel, account, prefix } => {
+                self.archive_channel((user, directory_position), channel, account, prefix, authority)
             }
-            ChannelCommand::Invite { .. } => {
-                self.invite((user, directory_position), command, None, authority)
+            UserAction::Reopen { channel, account, prefix } => {
+                self.reopen_channel(user, channel, account, prefix, authority)
             }
-            ChannelCommand::InviteWithIdentity { invitee, invite } => {
-                self.invite((user, directory_position), invite, Some(invitee), authority)
-            }
-            ChannelCommand::KickAccount { channel, account } => {
-                self.kick_absent_account(user, *channel, *account, authority)
-            }
-            ChannelCommand::Register { channel, founder } => {
-                self.register(user, *channel, founder, directory_position, authority)
-            }
-            ChannelCommand::Keep { channel, founder } => {
-                self.keep(user, *channel, founder, directory_position, authority)
-            }
-            ChannelCommand::Transfer { channel, by, to } => self.transfer(*channel, by, to, authority),
-            ChannelCommand::SetAccess { channel, by, account, rank } => {
-                self.set_access(*channel, by, account, *rank, authority)
-            }
-            ChannelCommand::Unregister { channel, by } => self.unregister(*channel, by, authority),
-            ChannelCommand::SetModes { .. }
-            | ChannelCommand::UnregisterOrphaned { .. }
-            | ChannelCommand::Erase { .. }
-            | ChannelCommand::ShedHistory { .. }
-            | ChannelCommand::ForgetUser { .. }
-            | ChannelCommand::ForgetSignedInUser { .. }
-            | ChannelCommand::ForgetUserOfAccount { .. }
-            | ChannelCommand::RemoveUser { .. }
-            | ChannelCommand::LinkAccount { .. }
-            | ChannelCommand::RemoveAccount { .. }
-            | ChannelCommand::PartAccount { .. }
-            | ChannelCommand::DropMessageIds { .. }
-            | ChannelCommand::PostHookMessage(_)
-            | ChannelCommand::PostTaggedHookMessage { .. }
-            | ChannelCommand::CopyDirectMessage { .. }
-            | ChannelCommand::GrantRank { .. }
-            | ChannelCommand::SetProviderRank { .. }
-            | ChannelCommand::AsServerOperator(_) => Err(Refusal::Malformed),
         }
     }
 
@@ -462,7 +370,7 @@ impl ChannelShard {
         if !self.level().supports(Feature::SeparatePresenceGaps) {
             self.record_evicted_in_channel(channel, at);
         } else if self.state.channels.contains_key(&channel) {
-            self.last_evicted_presence.insert(channel, at);
+            self.tables.last_evicted_presence.insert(channel, at);
         }
     }
 
@@ -482,7 +390,7 @@ impl ChannelShard {
     /// Returns the position of the channel's newest join, part, quit or typing notification that was evicted from the
     /// replay buffer. Returns `None` at feature levels that do not record these events separately.
     pub(crate) fn last_evicted_presence(&self, channel: ChannelId) -> Option<Position> {
-        self.last_evicted_presence.get(&channel).copied()
+        self.tables.last_evicted_presence.get(&channel).copied()
     }
 
     /// Returns the position of the newest event for `user` that was evicted from the replay buffer, and so

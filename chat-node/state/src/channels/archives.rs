@@ -10,24 +10,21 @@ use chat_protocol::name::nick_of;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channels::{Authority, Channel, ChannelShard, Member, account_channels::JoinExemptions},
+    channels::{
+        Authority, Channel, ChannelShard, Member,
+        account_channels::JoinExemptions,
+        action::{Invite, Kick, UserAction},
+    },
     command::{
-        ActingAccount, ChannelCommand, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank,
-        NamedAccount, Period,
+        ActingAccount, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank, NamedAccount, Period,
     },
     event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
     outcome::Refusal,
-    shared_map::SharedMap,
 };
 
 /// Maximum number of archived channels per shard.
 pub const MAX_ARCHIVED_CHANNELS: usize = 10_000;
-
-pub(super) type Archives = SharedMap<ChannelId, Arc<Archive>>;
-
-/// The archives that list each guest as a former member, so that the entries can be removed when the guest leaves.
-pub(super) type ArchivesByGuest = SharedMap<(UserId, ChannelId)>;
 
 /// What a shard records about a channel when it is archived.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -73,7 +70,18 @@ impl Archive {
         self.former_members.entry(person).and_modify(|known| *known = known.union(member)).or_insert(member);
     }
 
-    fn guests(&self) -> impl Iterator<Item = UserId> {
+    pub(super) fn has_former_member(&self, person: PersonId) -> bool {
+        self.former_members.contains_key(&person)
+    }
+
+    /// Removes a former member, and passes its entry on to the account `heir`.
+    pub(super) fn remove_former_member(&mut self, person: PersonId, heir: Option<AccountNumber>) {
+        if let Some((former, account)) = self.former_members.remove(&person).zip(heir) {
+            self.add_former_member(PersonId::Account(account), former);
+        }
+    }
+
+    pub(super) fn guests(&self) -> impl Iterator<Item = UserId> {
         // Guests sort before accounts.
         self.former_members.keys().map_while(|person| person.guest())
     }
@@ -102,27 +110,25 @@ impl FormerMember {
     }
 }
 
-pub(super) fn index_archives_by_guest(archives: &Archives) -> ArchivesByGuest {
-    let entries =
-        archives.iter().flat_map(|(channel, archive)| archive.guests().map(|guest| (guest, *channel)));
-    entries.map(|key| (key, ())).collect()
-}
-
 impl ChannelShard {
     pub fn archive(&self, channel: ChannelId) -> Option<&Archive> {
-        self.archives.get(&channel).map(|archive| &**archive)
+        self.tables.registry.archives().get(&channel).map(|archive| &**archive)
     }
 
     pub fn is_archived(&self, channel: ChannelId) -> bool {
-        self.archives.contains_key(&channel)
+        self.tables.registry.archives().contains_key(&channel)
     }
 
     pub fn archived_channels(&self) -> impl Iterator<Item = (&Channel, &Archive)> {
-        self.archives.iter().filter_map(|(channel, archive)| Some((self.channel(*channel)?, &**archive)))
+        self.tables
+            .registry
+            .archives()
+            .iter()
+            .filter_map(|(channel, archive)| Some((self.channel(*channel)?, &**archive)))
     }
 
     pub fn archived_channel_count(&self) -> usize {
-        self.archives.len()
+        self.tables.registry.archives().len()
     }
 
     /// Returns the rank with which a user can archive, reopen or moderate a channel: the highest of the user's rank as
@@ -169,21 +175,25 @@ impl ChannelShard {
         self.check_admission(channel, (user, &subject), exemptions, entrant).is_ok()
     }
 
-    /// Rejects a user's command that would change an archived channel.
-    ///
-    /// Joins and messages are checked where they are applied. Deleting a message or the whole channel is allowed.
-    pub(super) fn reject_change_of_archive(&self, command: &ChannelCommand) -> Result<(), Refusal> {
-        match command {
-            ChannelCommand::InviteWithIdentity { invite, .. } => self.reject_change_of_archive(invite),
-            ChannelCommand::Topic { channel, .. }
-            | ChannelCommand::SetTopic { channel, .. }
-            | ChannelCommand::Kick { channel, .. }
-            | ChannelCommand::KickAccount { channel, .. }
-            | ChannelCommand::Mode { channel, .. }
-            | ChannelCommand::Invite { channel, .. }
-            | ChannelCommand::SetAccess { channel, .. }
-            | ChannelCommand::Archive { channel, .. } => self.reject_archived(*channel),
-            _ => Ok(()),
+    /// Rejects a user's action that would change an archived channel.
+    pub(super) fn reject_change_of_archive(&self, action: &UserAction<'_>) -> Result<(), Refusal> {
+        match *action {
+            UserAction::SetTopic { channel, .. }
+            | UserAction::Kick(Kick { channel, .. })
+            | UserAction::KickAbsent { channel, .. }
+            | UserAction::Mode { channel, .. }
+            | UserAction::Invite(Invite { channel, .. })
+            | UserAction::SetAccess { channel, .. }
+            | UserAction::Archive { channel, .. } => self.reject_archived(channel),
+            // Rejected later, after resolving the channel's name or detecting a duplicate message.
+            UserAction::Join(_) | UserAction::Message { .. } => Ok(()),
+            // These have no effect, because an archived channel is kept and has no members.
+            UserAction::Part { .. } | UserAction::Register { .. } | UserAction::Keep { .. } => Ok(()),
+            // Allowed in an archive.
+            UserAction::Redact(_)
+            | UserAction::Transfer { .. }
+            | UserAction::Unregister { .. }
+            | UserAction::Reopen { .. } => Ok(()),
         }
     }
 
@@ -216,7 +226,7 @@ impl ChannelShard {
         if found.declared_topic.is_some() {
             return Err(Refusal::ChannelDeclared);
         }
-        if self.archives.len() >= MAX_ARCHIVED_CHANNELS {
+        if self.tables.registry.archives().len() >= MAX_ARCHIVED_CHANNELS {
             return Err(Refusal::ListFull);
         }
         let name = Arc::clone(&found.name);
@@ -226,7 +236,6 @@ impl ChannelShard {
             let founder = account.ok_or(Refusal::NeedsAccount)?;
             self.insert_registration(channel, &founder.id, directory_position);
         }
-        self.kept_channels.insert(channel);
 
         let mut archive = Archive {
             archived_at_ms: self.time_ms(),
@@ -246,9 +255,8 @@ impl ChannelShard {
             archive.add_former_member(person, FormerMember::present(member, person));
             self.remove_member(channel, *user);
         }
-        self.absences.remove_channel(channel);
-        self.indexes.archives_by_guest.extend(archive.guests().map(|guest| ((guest, channel), ())));
-        self.archives.insert(channel, Arc::new(archive));
+        self.tables.absences.remove_channel(channel);
+        self.tables.registry.archive(channel, archive);
         Ok(EventKind::ChannelArchived { channel, name, prefix: Arc::clone(prefix), members })
     }
 
@@ -284,7 +292,7 @@ impl ChannelShard {
 
     /// Unarchives `channel` if it is archived, and adds it to the channel lists of its former members' accounts.
     pub(super) fn restore_from_archive(&mut self, channel: ChannelId) {
-        let Some(archive) = self.remove_archive(channel) else { return };
+        let Some(archive) = self.tables.registry.reopen(channel) else { return };
         let max_channels = usize::from(self.settings().limits.channels_per_user);
         for (person, former) in &archive.former_members {
             // Adding to a full list would drop a channel that the account has chosen itself.
@@ -293,39 +301,6 @@ impl ChannelShard {
             {
                 self.add_account_channel(account, channel, former.exemptions);
             }
-        }
-    }
-
-    pub(super) fn remove_archive(&mut self, channel: ChannelId) -> Option<Arc<Archive>> {
-        let archive = self.archives.remove(&channel)?;
-        for guest in archive.guests() {
-            self.indexes.archives_by_guest.remove(&(guest, channel));
-        }
-        Some(archive)
-    }
-
-    /// Removes a guest from the former members of all archives. If the guest has signed in, the account `heir` takes
-    /// over the guest's entries.
-    pub(super) fn remove_guest_from_archives(&mut self, guest: UserId, heir: Option<AccountNumber>) {
-        let keys = self.indexes.archives_by_guest.keys_from(move |(other, _)| *other < guest);
-        for key @ (_, channel) in keys.take_while(|(other, _)| *other == guest).copied().collect::<Vec<_>>() {
-            self.indexes.archives_by_guest.remove(&key);
-            let archive =
-                Arc::make_mut(self.archives.get_mut(&channel).expect("the index lists only archives"));
-            let former = archive.former_members.remove(&PersonId::Guest(guest));
-            if let Some((account, former)) = heir.zip(former) {
-                archive.add_former_member(PersonId::Account(account), former);
-            }
-        }
-    }
-
-    /// Removes a deleted account from the former members of `channel`.
-    pub(super) fn remove_account_from_archive(&mut self, channel: ChannelId, account: AccountNumber) {
-        let person = PersonId::Account(account);
-        if self.archive(channel).is_some_and(|archive| archive.former_members.contains_key(&person))
-            && let Some(archive) = self.archives.get_mut(&channel)
-        {
-            Arc::make_mut(archive).former_members.remove(&person);
         }
     }
 }

@@ -7,7 +7,7 @@ use chat_protocol::mask::{QUIET_PREFIX, matches_user};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    channels::Members,
+    channels::{Authority, Members},
     command::{ChannelFlag, ListKind, MemberRank},
     ids::{ChannelId, Position, UserId},
     names::glob,
@@ -58,15 +58,6 @@ impl<'a> MaskSubject<'a> {
             [self.prefix].into_iter().chain(self.uncloaked_prefix.get_or_init(with_address).as_deref());
         matches_user(mask, prefixes, self.account)
     }
-}
-
-/// The authority with which a user acts on a channel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Authority {
-    /// The user's permissions depend on the user's rank in the channel.
-    Member,
-    /// The user is a server operator, and has the permissions of a channel operator in every channel.
-    ServerOperator,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

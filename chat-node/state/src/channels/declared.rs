@@ -57,7 +57,7 @@ impl ChannelShard {
                 self.create_channel(name, folded, created)
             });
             self.restore_from_archive(id);
-            if let Some(undeclared) = self.undeclared.remove(&id) {
+            if let Some(undeclared) = self.tables.undeclared.remove(&id) {
                 self.channel_mut(id).declared_topic = Some(undeclared.topic);
             }
             let topic = truncate(topic, limits.topic_length);
@@ -83,7 +83,8 @@ impl ChannelShard {
             let removed_at = self.state.common.next_position();
             let last_number = self.history.last_number(ConversationKey::Channel(channel));
             if let Some(deadline) = deadline {
-                self.undeclared
+                self.tables
+                    .undeclared
                     .insert(channel, UndeclaredChannel { deadline, removed_at, last_number, topic });
             }
             self.remove_channel_if_unused(channel);
@@ -107,13 +108,14 @@ impl ChannelShard {
     ///
     /// The result includes channels that are registered with ChanServ, although their data is not deleted.
     pub fn undeclared_channels(&self) -> impl Iterator<Item = (&Channel, Deadline)> {
-        self.undeclared.iter().filter_map(|(id, found)| Some((self.channel(*id)?, found.deadline)))
+        self.tables.undeclared.iter().filter_map(|(id, found)| Some((self.channel(*id)?, found.deadline)))
     }
 
     /// Returns the position before which the channel's messages are scheduled for deletion, or `None` if no
     /// deletion is pending.
     fn pending_deletion_before(&self, channel: ChannelId) -> Option<Position> {
-        self.undeclared
+        self.tables
+            .undeclared
             .get(&channel)
             .filter(|_| self.registration(channel).is_none())
             .map(|found| found.removed_at)
@@ -139,10 +141,10 @@ impl ChannelShard {
         channel: ChannelId,
         deletion: &Deletion,
     ) -> Result<EventKind, Refusal> {
-        let deadline = self.undeclared.get(&channel).map(|found| found.deadline);
+        let deadline = self.tables.undeclared.get(&channel).map(|found| found.deadline);
         self.state.common.check_deletion(deletion, deadline)?;
         let is_pending = self.pending_deletion_before(channel).is_some();
-        if let Some(undeclared) = self.undeclared.remove(&channel).filter(|_| is_pending) {
+        if let Some(undeclared) = self.tables.undeclared.remove(&channel).filter(|_| is_pending) {
             self.delete_history(channel, undeclared.removed_at, undeclared.last_number);
         }
         self.remove_channel_if_unused(channel);
@@ -150,7 +152,7 @@ impl ChannelShard {
     }
 
     pub(super) fn extend_deadlines(&mut self, period_ms: u64) {
-        for undeclared in self.undeclared.values_mut() {
+        for undeclared in self.tables.undeclared.values_mut() {
             undeclared.deadline.extend(period_ms);
         }
     }

@@ -9,8 +9,11 @@ use chat_entry::planted_bug;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channels::{ChannelShard, State, history::ConversationKey},
-    command::QuitCause,
+    channels::{
+        ChannelShard, State,
+        action::{Heir, RemoveUser},
+        history::ConversationKey,
+    },
     event::EventKind,
     ids::{ChannelId, Incarnation, PersonId, Position, UserId, home_shard},
     outcome::Refusal,
@@ -97,13 +100,13 @@ impl ChannelShard {
         events.find(|event| matches!(event.kind, EventKind::Forgotten { .. })).map(|event| event.position)
     }
 
-    pub(super) fn forget(
-        &mut self,
-        user: UserId,
-        closing: Position,
-        prefix: &str,
-        cause: QuitCause,
-    ) -> Result<EventKind, Refusal> {
+    pub(super) fn forget(&mut self, removal: RemoveUser<'_>) -> Result<EventKind, Refusal> {
+        let RemoveUser { user, heir, closing, prefix, cause, .. } = removal;
+        match heir {
+            Heir::None => {}
+            Heir::UnnumberedAccount => self.retain_direct_conversations(user),
+            Heir::Account(account) => self.transfer_to_account(user, account),
+        }
         if self.state.forgotten.contains_key(&user) {
             return Err(Refusal::NoChange);
         }
@@ -112,15 +115,15 @@ impl ChannelShard {
             self.record_absence(*channel, user, prefix, cause);
             self.remove_member(*channel, user);
         }
-        if !self.departed_account_users.contains_key(&user) {
+        if !self.tables.departed_account_users.contains_key(&user) {
             for key in self.direct_lanes_of(PersonId::Guest(user)).collect::<Vec<_>>() {
                 self.leave_conversation(user, key);
             }
         }
         self.unlink_departed_user(user, prefix);
-        self.remove_guest_from_archives(user, None);
+        self.tables.registry.remove_former_guest(user, None);
         self.state.participants.remove(&user);
-        self.identities.remove(&user);
+        self.tables.identities.remove(&user);
         self.state.last_evicted_for_user.remove(&user);
         let at = self.state.common.next_position();
         self.state.forgotten.insert(user, Forgotten { closing, at, channels: channels.clone() });
@@ -132,7 +135,7 @@ impl ChannelShard {
     /// be called before the user is removed from the shard.
     pub(super) fn retain_direct_conversations(&mut self, user: UserId) {
         if !self.state.forgotten.contains_key(&user) {
-            self.departed_account_users.insert(user, ());
+            self.tables.departed_account_users.insert(user, ());
         }
     }
 
@@ -141,7 +144,7 @@ impl ChannelShard {
     /// The messages are stored while the user is in the room. They are kept afterwards only if the user was
     /// signed in to an account.
     pub(super) fn stores_direct_messages_of(&self, user: UserId) -> bool {
-        !self.state.forgotten.contains_key(&user) || self.departed_account_users.contains_key(&user)
+        !self.state.forgotten.contains_key(&user) || self.tables.departed_account_users.contains_key(&user)
     }
 
     /// Returns the subset of `one` and `other` whose direct messages are stored in this shard.
@@ -193,7 +196,7 @@ impl ChannelShard {
                 Some((closing, user)) if *closing <= directory_seen => {
                     self.state.pruned_through = self.state.pruned_through.max(*closing);
                     self.state.forgotten.remove(user);
-                    self.departed_account_users.remove(user);
+                    self.tables.departed_account_users.remove(user);
                     self.indexes.departed_users_by_position.pop_first();
                 }
                 _ => break,

@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     channels::{
         ChannelShard,
+        action::OriginalMessage,
         history::{ConversationKey, History, Record},
     },
-    command::{ChannelCommand, Message, Target},
+    command::{ChannelCommand, Target},
     event::{Event, EventKind},
     ids::{Lineage, Position, SessionId, ShardId, UserId, home_shard},
     outcome::Refusal,
@@ -25,16 +26,6 @@ use crate::{
 pub struct CopyCursor {
     pub lineage: Lineage,
     pub position: Position,
-}
-
-/// A direct message to be copied, as it is stored in its source shard.
-pub(super) struct OriginalMessage<'a> {
-    pub(super) source: ShardId,
-    pub(super) cursor: CopyCursor,
-    pub(super) sender: UserId,
-    pub(super) recipient: UserId,
-    pub(super) time_ms: u64,
-    pub(super) message: &'a Arc<Message>,
 }
 
 impl ChannelShard {

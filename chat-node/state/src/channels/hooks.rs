@@ -74,7 +74,7 @@ impl ChannelShard {
     /// Returns [`Refusal::NoChange`] for a retry of a posted message, and [`Refusal::IdReused`] if the key
     /// was used for a different text.
     pub fn check_idempotency_key(&self, post: &HookMessage) -> Result<(), Refusal> {
-        let (Some(key), Some(hook)) = (post.idempotency_key, self.hooks.get(&post.hook)) else {
+        let (Some(key), Some(hook)) = (post.idempotency_key, self.tables.hooks.get(&post.hook)) else {
             return Ok(());
         };
         match hook.used_keys.iter().rfind(|used| used.key == key) {
@@ -96,7 +96,7 @@ impl ChannelShard {
         let name = Arc::clone(&channel.ok_or(Refusal::NoSuchChannel)?.name);
 
         let now_ms = self.expiry_time_ms();
-        let hook = Arc::make_mut(self.hooks.entry(Arc::clone(&post.hook)).or_default());
+        let hook = Arc::make_mut(self.tables.hooks.entry(Arc::clone(&post.hook)).or_default());
         hook.charge_message(post.rate, now_ms)?;
         if let Some(key) = post.idempotency_key {
             if hook.used_keys.len() >= MAX_IDEMPOTENCY_KEYS {
@@ -127,8 +127,8 @@ impl ChannelShard {
     /// Drops expired idempotency keys, and the state of webhooks that have not posted for a day.
     pub(super) fn expire_hook_state(&mut self) {
         let oldest_ms = self.expiry_time_ms().saturating_sub(KEY_RETENTION_MS);
-        self.hooks.retain(|_, hook| hook.last_post_ms >= oldest_ms);
-        for hook in self.hooks.values_mut() {
+        self.tables.hooks.retain(|_, hook| hook.last_post_ms >= oldest_ms);
+        for hook in self.tables.hooks.values_mut() {
             while hook.used_keys.front().is_some_and(|used| used.posted_ms < oldest_ms) {
                 Arc::make_mut(hook).used_keys.pop_front();
             }

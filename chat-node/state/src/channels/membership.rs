@@ -8,10 +8,11 @@ use crate::{
     channels::{
         Authority, Channel, ChannelShard, Member,
         account_channels::JoinExemptions,
+        action::{Invite, Join, Kick},
         channel::{MaskSubject, Ranks},
         history::ConversationKey,
     },
-    command::{ChannelCommand, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank},
+    command::{ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank},
     event::EventKind,
     ids::{ChannelId, PersonId, Position, UserId, channel_shard},
     names::{folded, is_valid_channel, truncate},
@@ -22,17 +23,13 @@ impl ChannelShard {
     pub(super) fn join(
         &mut self,
         (user, joined_directory_position): (UserId, Position),
-        command: &ChannelCommand,
-        entrant: Option<JoiningAccount>,
+        join: Join<'_>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let (command, identity) = match command {
-            ChannelCommand::JoinWithIdentity { identity, join } => (&**join, Some(identity)),
-            command => (command, None),
-        };
-        let ChannelCommand::Join { name, key, prefix, real_name } = command else {
-            return Err(Refusal::Malformed);
-        };
+        let Join { name, key, prefix, real_name, identity, entrant, founder } = join;
+        if founder.is_some() && self.is_at_registration_limit() {
+            return Err(Refusal::ListFull);
+        }
         let limits = self.state.common.settings.limits;
         let folded = folded(name);
         let found = self.indexes.channels_by_name.get(&folded).copied();
@@ -48,15 +45,10 @@ impl ChannelShard {
             if channel.member(user).is_some() {
                 return Err(Refusal::AlreadyJoined);
             }
-            let person = self.mask_subject(prefix, identity);
-            exemptions = self.join_exemptions(channel, user, key.as_deref(), entrant);
-            match authority {
-                Authority::ServerOperator => {}
-                Authority::Member if !self.level().supports(Feature::AccountOwnership) => {
-                    channel.check_legacy_admission(user, &person, key.as_deref())?;
-                }
-                Authority::Member => self.check_admission(channel, (user, &person), exemptions, entrant)?,
+            if authority == Authority::Member {
+                self.check_join(channel, user, &join)?;
             }
+            exemptions = self.join_exemptions(channel, user, key, entrant);
         }
         if self.channels_of(user).count() >= usize::from(limits.channels_per_user) {
             return Err(Refusal::TooManyChannels);
@@ -73,7 +65,7 @@ impl ChannelShard {
         let name = Arc::clone(&channel.name);
         self.end_absence(id, user, prefix, entrant.map(|entrant| entrant.account));
         if let Some(identity) = identity {
-            self.identities.insert(user, identity.clone());
+            self.tables.identities.insert(user, identity.clone());
         }
         self.remove_invitation(id, PersonId::Guest(user));
         if self.level().supports(Feature::AccountOwnership) {
@@ -84,6 +76,10 @@ impl ChannelShard {
             self.add_account_channel(account, id, exemptions);
         }
         self.state.participant_mut(user).channels.insert(id, ());
+        if let Some(founder) = founder.filter(|_| created) {
+            self.insert_registration(id, founder, joined_directory_position);
+            self.tables.registry.keep(id);
+        }
         Ok(EventKind::Joined {
             channel: id,
             name,
@@ -122,10 +118,7 @@ impl ChannelShard {
     pub(super) fn kick(
         &mut self,
         user: UserId,
-        channel: ChannelId,
-        (target, target_nick): (UserId, &str),
-        reason: &str,
-        prefix: &Arc<str>,
+        Kick { channel, target, target_nick, reason, prefix }: Kick<'_>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let limit = self.state.common.settings.limits.kick_length;
@@ -158,14 +151,9 @@ impl ChannelShard {
     pub(super) fn invite(
         &mut self,
         (user, directory_position): (UserId, Position),
-        command: &ChannelCommand,
-        invitee: Option<&Invitee>,
+        Invite { channel, target, target_nick, prefix, invitee }: Invite<'_>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let ChannelCommand::Invite { channel, target, target_nick, prefix } = command else {
-            return Err(Refusal::Malformed);
-        };
-        let (channel, target) = (*channel, *target);
         self.state.reject_forgotten_user(target, directory_position).map_err(|_| Refusal::NoSuchNick)?;
         let found = self.require_channel(channel)?;
         let by_operator = authority == Authority::ServerOperator
@@ -210,7 +198,7 @@ impl ChannelShard {
     pub(super) fn remove_member(&mut self, channel: ChannelId, user: UserId) {
         self.channel_mut(channel).members.remove(user);
         self.state.participant_mut(user).channels.remove(&channel);
-        self.user_accounts.exemptions_at_join.remove(&(user, channel));
+        self.tables.user_accounts.exemptions_at_join.remove(&(user, channel));
         self.clear_rank_to_restore(channel, user);
         self.remove_channel_if_unused(channel);
     }
@@ -237,15 +225,15 @@ impl ChannelShard {
     pub(super) fn remove_channel_if_unused(&mut self, channel: ChannelId) {
         let is_retained = self.is_retained_for_absent_member(channel)
             || self.registration(channel).is_some()
-            || self.undeclared.contains_key(&channel);
+            || self.tables.undeclared.contains_key(&channel);
         if self.channel(channel).is_some_and(Channel::is_empty_and_undeclared) && !is_retained {
             let ended = self.state.channels.remove(&channel).expect("the channel exists");
             self.indexes.channels_by_name.remove(&folded(&ended.name));
             self.state.last_evicted_in_channel.remove(&channel);
-            self.last_evicted_presence.remove(&channel);
-            self.absences.remove_channel(channel);
-            self.admission_states.remove(&channel);
-            let _ = self.flood_limits.set(channel, None);
+            self.tables.last_evicted_presence.remove(&channel);
+            self.tables.absences.remove_channel(channel);
+            self.tables.admission_states.remove(&channel);
+            let _ = self.tables.flood_limits.set(channel, None);
             self.remove_conversation(ConversationKey::Channel(channel));
         }
     }

@@ -87,7 +87,7 @@ impl ChannelShard {
             && message.is_persistent()
             && !is_ranked
         {
-            self.flood_limits.check_and_count(
+            self.tables.flood_limits.check_and_count(
                 *channel,
                 origin.user,
                 message,
@@ -112,7 +112,7 @@ impl ChannelShard {
 
     /// Returns the attributes of a message's sender that ban masks are matched against.
     pub(super) fn sender_mask_subject<'a>(&'a self, user: UserId, message: &'a Message) -> MaskSubject<'a> {
-        let mut person = self.mask_subject(&message.prefix, self.identities.get(&user));
+        let mut person = self.mask_subject(&message.prefix, self.tables.identities.get(&user));
         if message.attribution.is_some() {
             person.account = message.author().map(|author| &*author.name);
         }
@@ -167,7 +167,7 @@ impl ChannelShard {
             && message.author().is_none()
             && sender != UserId::HOOK
         {
-            self.user_accounts.wrote_as_guest.insert(sender, ());
+            self.tables.user_accounts.wrote_as_guest.insert(sender, ());
         }
         if *number == 0 {
             return;

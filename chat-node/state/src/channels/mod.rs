@@ -3,10 +3,11 @@
 //! A shard holds the channels whose names hash to the shard. It also holds the direct messages to the users
 //! whose IDs map to the shard, which is called their *home shard*.
 //!
+//! - Input: `action/mod.rs` defines the actions, and `apply.rs` dispatches them.
 //! - Channels: state and permission checks (`channel.rs`), `members.rs`, `membership.rs`, join restrictions
 //!   (`admission.rs`), `modes.rs`, `flood_limits.rs`, channels declared in the settings (`declared.rs`),
-//!   `registrations.rs`, `archives.rs`, members who lost their connection (`absences.rs`), and ranks that depend on the
-//!   identity provider (`provider_ranks.rs`).
+//!   `registrations.rs` and `archives.rs` with their tables in `registry.rs`, members who lost their connection
+//!   (`absences.rs`), and ranks that depend on the identity provider (`provider_ranks.rs`).
 //! - Accounts: the account of each user (`user_accounts.rs`), and the channels of each account
 //!   (`account_channels.rs`).
 //! - Messages: sending and deduplication (`messages.rs`), webhooks (`hooks.rs`), `redaction.rs`, and
@@ -14,6 +15,7 @@
 
 mod absences;
 mod account_channels;
+pub mod action;
 mod admission;
 mod apply;
 mod archives;
@@ -33,6 +35,7 @@ mod planted_bugs;
 mod provider_ranks;
 mod redaction;
 mod registrations;
+mod registry;
 mod retained_channels;
 mod sender_sessions;
 mod snapshot;
@@ -48,15 +51,14 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::channel::Ranks;
 use self::{
     absences::Absences,
-    account_channels::{AccountChannels, AccountsByChannel},
+    account_channels::AccountChannels,
+    action::Authority,
     admission::AdmissionStates,
-    archives::{Archives, ArchivesByGuest},
-    channel::Authority,
     declared::UndeclaredChannels,
     flood_limits::FloodLimits,
     history::{ConversationKey, History, LegacyHistory, Tail},
     hooks::Hooks,
-    registrations::Registrations,
+    registry::Registry,
     sender_sessions::Participant,
     user_accounts::UserAccounts,
 };
@@ -81,71 +83,46 @@ use crate::{
     shared_map::SharedMap,
 };
 
-type Identities = SharedMap<UserId, Identity>;
-
 /// The state machine of one channel shard: its channels, their members, and the message history.
 #[derive(Clone, Debug)]
 pub struct ChannelShard {
     pub(crate) state: State,
-    /// The ranks of members who lost their connection, and the channels that they left empty. Both are
-    /// retained for a while, in case the members rejoin.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::AbsentMembers`.
-    absences: Absences,
-    /// The registered channels.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::RegisteredChannels`.
-    registrations: Registrations,
-    /// The IP address and account name of each user, as of the user's latest JOIN.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::ExtendedBans`.
-    identities: Identities,
-    /// Users who left the room while signed in to an account. Their direct messages are retained.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::PersistentConversations`.
-    departed_account_users: SharedMap<UserId>,
-    /// The message rate limit of each channel.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::FloodLimits`.
-    flood_limits: FloodLimits,
-    /// Channels that were removed from the room's configuration and are awaiting deletion.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::GracePeriod`.
-    undeclared: UndeclaredChannels,
-    /// The account that each user belongs to.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::AccountOwnership`.
-    user_accounts: UserAccounts,
-    /// The invitations and join restrictions of each channel.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::AccountOwnership`.
-    admission_states: AdmissionStates,
-    /// The channels that each account has joined.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::AccountChannels`.
-    account_channels: AccountChannels,
-    /// The registered channels whose registration outlives the founder's account.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::KeptChannels`.
-    kept_channels: BTreeSet<ChannelId>,
-    /// The rate limiter and idempotency keys of each webhook.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::Webhooks`.
-    hooks: Hooks,
-    /// For each channel, the position of its latest join, part, quit or typing notification that was evicted from the
-    /// replay buffer.
-    ///
-    /// Used and included in snapshots once the feature level supports `Feature::SeparatePresenceGaps`. Before that,
-    /// `State::last_evicted_in_channel` also covers these events.
-    last_evicted_presence: SharedMap<ChannelId, Position>,
-    /// The archived channels. Each is also in `registrations` and `kept_channels`.
-    ///
-    /// Included in snapshots once the feature level supports `Feature::ArchivedChannels`.
-    archives: Archives,
+    tables: Tables,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
     indexes: Indexes,
+}
+
+/// The state that feature levels after the first have added. `snapshot.rs` says from which level each table is stored.
+#[derive(Clone, Debug, Default)]
+struct Tables {
+    /// The ranks of members who lost their connection, and the channels that they left empty. Both are
+    /// retained for a while, in case the members rejoin.
+    absences: Absences,
+    registry: Registry,
+    /// The IP address and account name of each user, as of the user's latest JOIN.
+    identities: SharedMap<UserId, Identity>,
+    /// Users who left the room while signed in to an account. Their direct messages are retained.
+    departed_account_users: SharedMap<UserId>,
+    /// The message rate limit of each channel.
+    flood_limits: FloodLimits,
+    /// Channels that were removed from the room's configuration and are awaiting deletion.
+    undeclared: UndeclaredChannels,
+    /// The account that each user belongs to.
+    user_accounts: UserAccounts,
+    /// The invitations and join restrictions of each channel.
+    admission_states: AdmissionStates,
+    /// The channels that each account has joined.
+    account_channels: AccountChannels,
+    /// The rate limiter and idempotency keys of each webhook.
+    hooks: Hooks,
+    /// For each channel, the position of its latest join, part, quit or typing notification that was evicted from the
+    /// replay buffer.
+    ///
+    /// Used once the feature level supports `Feature::SeparatePresenceGaps`. Before that,
+    /// `State::last_evicted_in_channel` also covers these events.
+    last_evicted_presence: SharedMap<ChannelId, Position>,
 }
 
 /// The part of a channel shard's state that every snapshot format contains. The replay buffer and the message
@@ -177,8 +154,7 @@ pub(crate) struct State {
 struct Indexes {
     /// Channel IDs by case-folded channel name.
     channels_by_name: BTreeMap<String, ChannelId>,
-    accounts_by_channel: AccountsByChannel,
-    archives_by_guest: ArchivesByGuest,
+
     /// The direct conversations of each account or guest, except those whose summaries are packed.
     direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
     /// The users who have left the room and were removed from this shard, in order of departure. The position
@@ -205,19 +181,7 @@ impl ChannelShard {
                 last_evicted_in_channel: SharedMap::default(),
                 last_evicted_for_user: SharedMap::default(),
             },
-            absences: Absences::default(),
-            registrations: Registrations::new(),
-            identities: Identities::default(),
-            departed_account_users: SharedMap::default(),
-            flood_limits: FloodLimits::default(),
-            undeclared: UndeclaredChannels::new(),
-            user_accounts: UserAccounts::default(),
-            admission_states: AdmissionStates::default(),
-            account_channels: AccountChannels::default(),
-            kept_channels: BTreeSet::new(),
-            hooks: Hooks::new(),
-            last_evicted_presence: SharedMap::default(),
-            archives: Archives::default(),
+            tables: Tables::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             history: History::Legacy(LegacyHistory::default()),
             tail: Tail::default(),
@@ -243,7 +207,7 @@ impl ChannelShard {
     }
 
     pub fn flood_limit(&self, channel: ChannelId) -> Option<FloodLimit> {
-        self.flood_limits.get(channel)
+        self.tables.flood_limits.get(channel)
     }
 
     pub fn channel_by_name(&self, folded: &str) -> Option<&Channel> {

@@ -91,7 +91,7 @@ impl ChannelShard {
         if !self.level().supports(Feature::FloodLimits) {
             return Err(Refusal::Malformed);
         }
-        self.flood_limits.set(channel, limit).map(|()| ModeChange::Flood { limit })
+        self.tables.flood_limits.set(channel, limit).map(|()| ModeChange::Flood { limit })
     }
 
     /// Enables channel flags and sets the key and the flood limit on behalf of the server, without permission
@@ -100,7 +100,7 @@ impl ChannelShard {
         &mut self,
         channel: ChannelId,
         flags: &[ChannelFlag],
-        key: Option<&String>,
+        key: Option<&str>,
         flood: Option<FloodLimit>,
         by: &Arc<str>,
     ) -> Result<EventKind, Refusal> {
@@ -113,9 +113,9 @@ impl ChannelShard {
                 changes.push(ModeChange::Flag { flag: *flag, set: true });
             }
         }
-        if key.is_some() && found.key.as_ref() != key {
-            found.key = key.cloned();
-            changes.push(ModeChange::Key { key: key.cloned() });
+        if key.is_some() && found.key.as_deref() != key {
+            found.key = key.map(str::to_owned);
+            changes.push(ModeChange::Key { key: key.map(str::to_owned) });
         }
         changes.extend(limited);
         if changes.is_empty() {

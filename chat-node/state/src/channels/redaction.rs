@@ -8,9 +8,10 @@ use std::sync::Arc;
 use crate::{
     channels::{
         Authority, ChannelShard,
+        action::Redact,
         history::{ConversationKey, History},
     },
-    command::{ActingAccount, ChannelCommand, MemberRank, Message, MessageKind, Target},
+    command::{MemberRank, Message, MessageKind, Target},
     entry::Origin,
     event::EventKind,
     outcome::Refusal,
@@ -20,17 +21,13 @@ impl ChannelShard {
     pub(super) fn redact(
         &mut self,
         Origin { user, session, .. }: Origin,
-        command: &ChannelCommand,
-        account: Option<&ActingAccount>,
+        Redact { original, is_own, target, message, account }: Redact<'_>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let ChannelCommand::Redact { original, is_own, target, message } = command else {
-            return Err(Refusal::Malformed);
-        };
         if message.kind != MessageKind::Redact {
             return Err(Refusal::Malformed);
         }
-        let (key, stamp) = **original;
+        let (key, stamp) = *original;
         let (name, may_write, rate_limited_channel) = match (target, key) {
             (Target::Channel { channel, min_rank: None }, ConversationKey::Channel(of))
                 if *channel == of && self.is_archived(of) =>
@@ -57,7 +54,7 @@ impl ChannelShard {
                 let is_limited = !is_operator && channel.rank(user).is_none();
                 (Arc::clone(&channel.name), may_speak || is_operator, is_limited.then_some(of))
             }
-            (Target::User { .. }, ConversationKey::Between(..)) if *is_own => (Arc::from(""), true, None),
+            (Target::User { .. }, ConversationKey::Between(..)) if is_own => (Arc::from(""), true, None),
             _ => return Err(Refusal::Malformed),
         };
         let is_erased = message.author().is_some_and(|author| self.is_account_erased(author.number));
@@ -74,7 +71,7 @@ impl ChannelShard {
         let keeps_reason = may_write
             && !message.text.is_empty()
             && rate_limited_channel.is_none_or(|channel| {
-                self.flood_limits.check_and_count(channel, user, message, now_ms).is_ok()
+                self.tables.flood_limits.check_and_count(channel, user, message, now_ms).is_ok()
             });
         let message = if keeps_reason {
             Arc::clone(message)

@@ -3,13 +3,13 @@
 //! An ordinary registration ends when the founder's account is deleted. The registration of a *kept* channel
 //! lasts until the founder or a server operator drops it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{Authority, ChannelShard},
-    command::{AccountId, ChannelCommand, JoiningAccount, MemberRank},
+    command::{AccountId, MemberRank},
     directory::Directory,
     event::EventKind,
     ids::{ChannelId, Position, UserId},
@@ -19,10 +19,6 @@ use crate::{
 
 /// Maximum number of registered channels per shard, not counting archived channels.
 pub const MAX_REGISTERED_CHANNELS: usize = 10_000;
-
-/// The ChanServ registrations of a shard's channels. They are stored only if the shard's feature level
-/// supports accounts.
-pub(crate) type Registrations = BTreeMap<ChannelId, Arc<Registration>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
@@ -55,21 +51,21 @@ impl Registration {
 
 impl ChannelShard {
     pub fn registration(&self, channel: ChannelId) -> Option<&Registration> {
-        self.registrations.get(&channel).map(|registration| &**registration)
+        self.tables.registry.registrations().get(&channel).map(|registration| &**registration)
     }
 
     pub fn registrations(&self) -> impl ExactSizeIterator<Item = (ChannelId, &Registration)> {
-        self.registrations.iter().map(|(channel, registration)| (*channel, &**registration))
+        self.tables.registry.registrations().iter().map(|(channel, registration)| (*channel, &**registration))
     }
 
     /// Returns whether the shard has [`MAX_REGISTERED_CHANNELS`] registered channels that are not archived.
     pub fn is_at_registration_limit(&self) -> bool {
-        self.registrations.len().saturating_sub(self.archives.len()) >= MAX_REGISTERED_CHANNELS
+        self.tables.registry.open_count() >= MAX_REGISTERED_CHANNELS
     }
 
     /// Returns whether the channel has a registration that outlives the founder's account.
     pub fn is_kept(&self, channel: ChannelId) -> bool {
-        self.kept_channels.contains(&channel)
+        self.tables.registry.kept().contains(&channel)
     }
 
     /// Returns the registered channels that are not kept, and whose founder's account has been deleted.
@@ -95,7 +91,7 @@ impl ChannelShard {
     ) -> Result<EventKind, Refusal> {
         let found = self.require_channel(channel)?;
         found.require_operator(user, authority)?;
-        if found.declared_topic.is_some() || self.registrations.contains_key(&channel) {
+        if found.declared_topic.is_some() || self.registration(channel).is_some() {
             return Err(Refusal::NoChange);
         }
         if self.is_at_registration_limit() {
@@ -117,7 +113,7 @@ impl ChannelShard {
             founder_seen,
             access: BTreeMap::new(),
         };
-        self.registrations.insert(channel, Arc::new(registration));
+        self.tables.registry.register(channel, registration);
     }
 
     /// Marks a channel as kept, and registers it first if necessary.
@@ -134,28 +130,8 @@ impl ChannelShard {
         } else {
             self.register(user, channel, founder, founder_seen, authority)?;
         }
-        self.kept_channels.insert(channel);
+        self.tables.registry.keep(channel);
         Ok(EventKind::RegistrationChanged { channel })
-    }
-
-    /// Applies `join`, and marks the channel as kept if the join has created it.
-    pub(super) fn join_and_keep(
-        &mut self,
-        (user, directory_position): (UserId, Position),
-        join: &ChannelCommand,
-        entrant: JoiningAccount,
-        founder: &AccountId,
-        authority: Authority,
-    ) -> Result<EventKind, Refusal> {
-        if self.is_at_registration_limit() {
-            return Err(Refusal::ListFull);
-        }
-        let joined = self.join((user, directory_position), join, Some(entrant), authority)?;
-        if let EventKind::Joined { channel, created: true, .. } = joined {
-            self.keep(user, channel, founder, directory_position, authority)
-                .expect("the creator of a channel is its operator, and the shard is below its limit");
-        }
-        Ok(joined)
     }
 
     /// Makes `to` the founder of a registered channel.
@@ -169,11 +145,11 @@ impl ChannelShard {
         to: &AccountId,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let registration = Arc::make_mut(self.registrations.get_mut(&channel).ok_or(Refusal::NoChange)?);
+        let registration = self.tables.registry.registration_mut(channel).ok_or(Refusal::NoChange)?;
         registration.check_founder(by, authority)?;
         registration.founder = to.clone();
         registration.access.remove(&folded(&to.name));
-        self.kept_channels.insert(channel);
+        self.tables.registry.keep(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }
 
@@ -186,7 +162,7 @@ impl ChannelShard {
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let max_entries = usize::from(self.settings().limits.list_entries);
-        let found = Arc::make_mut(self.registrations.get_mut(&channel).ok_or(Refusal::NoChange)?);
+        let found = self.tables.registry.registration_mut(channel).ok_or(Refusal::NoChange)?;
         found.check_founder(by, authority)?;
         let name = folded(&account.name);
         let has_changed = match rank {
@@ -218,12 +194,12 @@ impl ChannelShard {
     }
 
     fn remove_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
-        self.registrations.remove(&channel).ok_or(Refusal::NoChange)?;
-        self.kept_channels.remove(&channel);
-        if self.remove_archive(channel).is_some() {
+        self.registration(channel).ok_or(Refusal::NoChange)?;
+        if self.is_archived(channel) {
             // A channel that was once declared would otherwise stay, and be open again until its grace period ends.
-            self.undeclared.remove(&channel);
+            self.tables.undeclared.remove(&channel);
         }
+        self.tables.registry.remove(channel);
         self.remove_channel_if_unused(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }

@@ -4,7 +4,7 @@
 //! `legacy_snapshot.rs`.
 
 use std::{
-    collections::{BTreeSet, HashSet, VecDeque},
+    collections::{HashSet, VecDeque},
     io,
     sync::Arc,
 };
@@ -15,23 +15,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{
-        Absences, ChannelShard, Identities, Indexes, Registrations, State,
-        account_channels::{AccountChannels, index_accounts_by_channel},
-        admission::AdmissionStates,
-        archives::{Archives, index_archives_by_guest},
-        declared::UndeclaredChannels,
-        flood_limits::FloodLimits,
+        ChannelShard, Indexes, State, Tables,
         history::{ConversationKey, History, Record, Retention, Summaries, Tail},
-        hooks::Hooks,
         legacy_snapshot::{ConversationIndex, DecodedChunks},
-        user_accounts::UserAccounts,
+        registry::Registry,
     },
     event::Event,
-    ids::{ChannelId, Index, Lineage, Position, UserId, home_shard},
+    ids::{Index, Lineage, Position, home_shard},
     names::folded,
     provenance::VersionVector,
     replay_buffer::ReplayBuffer,
-    shared_map::SharedMap,
     snapshot::{ContentType, Encoder, RestoreError, decode_extension, decode_state, encode_extension},
 };
 
@@ -42,19 +35,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     state: State,
-    absences: Absences,
-    registrations: Registrations,
-    identities: Identities,
-    forgotten_with_account: SharedMap<UserId>,
-    flood_limits: FloodLimits,
-    undeclared: UndeclaredChannels,
-    user_accounts: UserAccounts,
-    admission_states: AdmissionStates,
-    account_channels: AccountChannels,
-    kept_channels: BTreeSet<ChannelId>,
-    hooks: Hooks,
-    last_evicted_presence: SharedMap<ChannelId, Position>,
-    archives: Archives,
+    tables: Tables,
     replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -98,7 +79,7 @@ impl Snapshot {
             History::Legacy(legacy) => legacy.records().next().is_some(),
             History::Summarized(summaries) => summaries.iter().next().is_some(),
         };
-        has_history || !self.registrations.is_empty() || !self.archives.is_empty()
+        has_history || !self.tables.registry.registrations().is_empty()
     }
 
     pub fn version_vector(&self) -> VersionVector {
@@ -150,11 +131,11 @@ impl Snapshot {
         // This extension also holds the state of the other features of its level.
         if self.level().supports(Feature::AbsentMembers) {
             let added = (
-                &self.absences,
-                &self.registrations,
-                &self.identities,
-                &self.forgotten_with_account,
-                &self.flood_limits,
+                &self.tables.absences,
+                self.tables.registry.registrations(),
+                &self.tables.identities,
+                &self.tables.departed_account_users,
+                &self.tables.flood_limits,
             );
             encode_extension(&mut bytes, &added);
         }
@@ -162,7 +143,7 @@ impl Snapshot {
             encode_extension(&mut bytes, &self.state.common.unconfirmed_jump);
         }
         if self.level().supports(Feature::GracePeriod) {
-            encode_extension(&mut bytes, &(self.state.common.grace, &self.undeclared));
+            encode_extension(&mut bytes, &(self.state.common.grace, &self.tables.undeclared));
         }
         if self.level().supports(Feature::ReplayBudget) {
             encode_extension(&mut bytes, &self.state.common.replay_budget);
@@ -170,26 +151,26 @@ impl Snapshot {
         if self.level().supports(Feature::AccountOwnership) {
             encode_extension(
                 &mut bytes,
-                &(&self.user_accounts, &self.admission_states, &self.account_channels),
+                &(&self.tables.user_accounts, &self.tables.admission_states, &self.tables.account_channels),
             );
         }
         if let History::Summarized(summaries) = &self.history {
             summaries.encode(&mut bytes);
         }
         if self.level().supports(Feature::KeptChannels) {
-            encode_extension(&mut bytes, &self.kept_channels);
+            encode_extension(&mut bytes, self.tables.registry.kept());
         }
         if self.level().supports(Feature::Webhooks) {
-            encode_extension(&mut bytes, &self.hooks);
+            encode_extension(&mut bytes, &self.tables.hooks);
         }
         if self.level().supports(Feature::Provenance) {
             encode_extension(&mut bytes, &self.state.common.user_changes);
         }
         if self.level().supports(Feature::SeparatePresenceGaps) {
-            encode_extension(&mut bytes, &self.last_evicted_presence);
+            encode_extension(&mut bytes, &self.tables.last_evicted_presence);
         }
         if self.level().supports(Feature::ArchivedChannels) {
-            encode_extension(&mut bytes, &self.archives);
+            encode_extension(&mut bytes, self.tables.registry.archives());
         }
         bytes
     }
@@ -239,19 +220,7 @@ impl ChannelShard {
     pub fn snapshot(&self) -> Snapshot {
         Snapshot {
             state: self.state.clone(),
-            absences: self.absences.clone(),
-            registrations: self.registrations.clone(),
-            identities: self.identities.clone(),
-            forgotten_with_account: self.departed_account_users.clone(),
-            flood_limits: self.flood_limits.clone(),
-            undeclared: self.undeclared.clone(),
-            user_accounts: self.user_accounts.clone(),
-            admission_states: self.admission_states.clone(),
-            account_channels: self.account_channels.clone(),
-            kept_channels: self.kept_channels.clone(),
-            hooks: self.hooks.clone(),
-            last_evicted_presence: self.last_evicted_presence.clone(),
-            archives: self.archives.clone(),
+            tables: self.tables.clone(),
             replay_buffer: self.replay_buffer.clone(),
             history: match &self.history {
                 History::Summarized(summaries) => History::Summarized(summaries.without_indexes()),
@@ -276,15 +245,21 @@ impl ChannelShard {
         let ((mut state, oldest, events, index), mut added): (Stored, _) =
             decode_state(ContentType::Channels, state)?;
         let level = state.common.level;
-        type Added = (Absences, Registrations, Identities, SharedMap<UserId>, FloodLimits);
-        let (absences, registrations, identities, departed_account_users, flood_limits): Added =
-            decode_extension(level.supports(Feature::AbsentMembers), &mut added)?;
+        let mut tables = Tables::default();
+        let registrations;
+        (
+            tables.absences,
+            registrations,
+            tables.identities,
+            tables.departed_account_users,
+            tables.flood_limits,
+        ) = decode_extension(level.supports(Feature::AbsentMembers), &mut added)?;
         state.common.unconfirmed_jump =
             decode_extension(level.supports(Feature::ClockJumpProtection), &mut added)?;
-        let (grace, undeclared) = decode_extension(level.supports(Feature::GracePeriod), &mut added)?;
-        state.common.grace = grace;
+        (state.common.grace, tables.undeclared) =
+            decode_extension(level.supports(Feature::GracePeriod), &mut added)?;
         state.common.replay_budget = decode_extension(level.supports(Feature::ReplayBudget), &mut added)?;
-        let (user_accounts, admission_states, account_channels) =
+        (tables.user_accounts, tables.admission_states, tables.account_channels) =
             decode_extension(level.supports(Feature::AccountOwnership), &mut added)?;
         planted_bug!(DeduplicationNotInSnapshot => state.forget_message_ids());
         let shard = state.common.shard;
@@ -303,7 +278,7 @@ impl ChannelShard {
             (History::Legacy(chunks.history(index)?), Tail::default())
         };
         let kept_channels = decode_extension(level.supports(Feature::KeptChannels), &mut added)?;
-        let hooks = decode_extension(level.supports(Feature::Webhooks), &mut added)?;
+        tables.hooks = decode_extension(level.supports(Feature::Webhooks), &mut added)?;
         let mut whole = Vec::with_capacity(events.len());
         for (offset, event) in (0_u64..).zip(events) {
             whole.push(match event {
@@ -312,52 +287,27 @@ impl ChannelShard {
             });
         }
         state.common.user_changes = decode_extension(level.supports(Feature::Provenance), &mut added)?;
-        let last_evicted_presence =
+        tables.last_evicted_presence =
             decode_extension(level.supports(Feature::SeparatePresenceGaps), &mut added)?;
         let archives = decode_extension(level.supports(Feature::ArchivedChannels), &mut added)?;
+        tables.registry = Registry::restore(registrations, kept_channels, archives)?;
         let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
-        let indexes = Indexes::build(&state, &history, &account_channels, &archives);
+        let indexes = Indexes::build(&state, &history);
         if indexes.channels_by_name.len() != state.channels.len() {
             return Err(RestoreError::Inconsistent("two channels have the same name"));
         }
-        Ok(Self {
-            state,
-            absences,
-            registrations,
-            identities,
-            departed_account_users,
-            flood_limits,
-            undeclared,
-            user_accounts,
-            admission_states,
-            account_channels,
-            kept_channels,
-            hooks,
-            last_evicted_presence,
-            archives,
-            replay_buffer,
-            history,
-            tail,
-            indexes,
-        })
+        Ok(Self { state, tables, replay_buffer, history, tail, indexes })
     }
 }
 
 impl Indexes {
-    fn build(
-        state: &State,
-        history: &History,
-        account_channels: &AccountChannels,
-        archives: &Archives,
-    ) -> Self {
+    fn build(state: &State, history: &History) -> Self {
         let mut derived = Self {
             channels_by_name: state
                 .channels
                 .iter()
                 .map(|(id, channel)| (folded(&channel.name), *id))
                 .collect(),
-            accounts_by_channel: index_accounts_by_channel(account_channels),
-            archives_by_guest: index_archives_by_guest(archives),
             departed_users_by_position: state
                 .forgotten
                 .iter()

@@ -63,43 +63,44 @@ impl ChannelShard {
     /// Migrates the state to the feature level that introduces account numbers. Older messages and
     /// invitations refer only to user IDs.
     pub(super) fn migrate_to_account_numbers(&mut self) {
-        self.user_accounts.wrote_as_guest = self.state.participants.keys().map(|user| (*user, ())).collect();
+        self.tables.user_accounts.wrote_as_guest =
+            self.state.participants.keys().map(|user| (*user, ())).collect();
         self.migrate_legacy_invitations();
     }
 
     /// Returns the account that `user` is signed in to, or `None` if this shard has not been told of one.
     pub fn known_account_of(&self, user: UserId) -> Option<AccountNumber> {
-        self.user_accounts.accounts.get(&user).copied()
+        self.tables.user_accounts.accounts.get(&user).copied()
     }
 
     /// Returns the account of a user who chatted as a guest, then signed in, and has since quit.
     pub fn account_of_former_guest(&self, user: UserId) -> Option<AccountNumber> {
-        self.user_accounts.former_guests.get(&user).map(|(account, _)| *account)
+        self.tables.user_accounts.former_guests.get(&user).map(|(account, _)| *account)
     }
 
     /// Returns the users who chatted in this shard as guests, then signed in to `account`, and have since
     /// quit.
     pub fn former_guests_of(&self, account: AccountNumber) -> impl Iterator<Item = UserId> + '_ {
         let all = (account, UserId(0))..=(account, UserId(u64::MAX));
-        self.user_accounts.former_guests_by_account.range(all).map(|(_, user)| *user)
+        self.tables.user_accounts.former_guests_by_account.range(all).map(|(_, user)| *user)
     }
 
     /// Returns whether this shard may have messages that `user` sent or received as a guest.
     pub fn has_guest_messages(&self, user: UserId) -> bool {
-        self.user_accounts.wrote_as_guest.contains_key(&user)
+        self.tables.user_accounts.wrote_as_guest.contains_key(&user)
             || self.has_direct_conversations(PersonId::Guest(user))
     }
 
     pub fn last_nick_of(&self, guest: UserId) -> Option<&str> {
-        self.user_accounts.last_nicks.get(&guest).map(|nick| &**nick)
+        self.tables.user_accounts.last_nicks.get(&guest).map(|nick| &**nick)
     }
 
     pub fn is_account_deleted(&self, account: AccountNumber) -> bool {
-        self.user_accounts.deleted_accounts.contains_key(&account)
+        self.tables.user_accounts.deleted_accounts.contains_key(&account)
     }
 
     pub(super) fn is_account_erased(&self, account: AccountNumber) -> bool {
-        self.user_accounts.deleted_accounts.get(&account).is_some_and(|end| end.is_erased)
+        self.tables.user_accounts.deleted_accounts.get(&account).is_some_and(|end| end.is_erased)
     }
 
     /// Records that `user` is signed in to `account`. Adds the user's current channels to the account's
@@ -113,8 +114,8 @@ impl ChannelShard {
         if !is_new || self.is_account_deleted(account) || !self.state.participants.contains_key(&user) {
             return Err(Refusal::NoChange);
         }
-        self.user_accounts.accounts.insert(user, account);
-        self.remove_guest_from_archives(user, Some(account));
+        self.tables.user_accounts.accounts.insert(user, account);
+        self.tables.registry.remove_former_guest(user, Some(account));
         for channel in self.channels_of(user).collect::<Vec<_>>() {
             self.copy_membership_to_account(account, user, channel);
         }
@@ -137,10 +138,11 @@ impl ChannelShard {
             }
         }
         if self.has_guest_messages(user) {
-            self.user_accounts
+            self.tables
+                .user_accounts
                 .former_guests
                 .insert(user, (account, self.time_ms().saturating_add(MAX_TIMESTAMP_LEAD_MS)));
-            self.user_accounts.former_guests_by_account.insert((account, user));
+            self.tables.user_accounts.former_guests_by_account.insert((account, user));
         }
     }
 
@@ -149,12 +151,12 @@ impl ChannelShard {
     /// If the user has direct conversations as a guest, saves the nick from `prefix` (`nick!user@host`) for
     /// those conversations.
     pub(super) fn unlink_departed_user(&mut self, user: UserId, prefix: &str) {
-        self.user_accounts.accounts.remove(&user);
-        self.user_accounts.wrote_as_guest.remove(&user);
+        self.tables.user_accounts.accounts.remove(&user);
+        self.tables.user_accounts.wrote_as_guest.remove(&user);
         if self.level().supports(Feature::AccountOwnership)
             && self.has_direct_conversations(PersonId::Guest(user))
         {
-            self.user_accounts.last_nicks.insert(user, nick_of(prefix).into());
+            self.tables.user_accounts.last_nicks.insert(user, nick_of(prefix).into());
         }
     }
 
@@ -162,11 +164,15 @@ impl ChannelShard {
     ///
     /// Entries are checked in order of user ID, and removal stops at the first entry that has not expired.
     pub(super) fn expire_former_guests(&mut self, oldest_allowed_ms: u64) {
-        while let Some(visit) =
-            self.user_accounts.former_guests.first_entry().filter(|visit| visit.get().1 < oldest_allowed_ms)
+        while let Some(visit) = self
+            .tables
+            .user_accounts
+            .former_guests
+            .first_entry()
+            .filter(|visit| visit.get().1 < oldest_allowed_ms)
         {
             let (user, (account, _)) = visit.remove_entry();
-            self.user_accounts.former_guests_by_account.remove(&(account, user));
+            self.tables.user_accounts.former_guests_by_account.remove(&(account, user));
         }
     }
 
@@ -179,13 +185,15 @@ impl ChannelShard {
             return Err(Refusal::NoChange);
         }
         let at_ms = self.expiry_time_ms();
-        self.user_accounts
+        self.tables
+            .user_accounts
             .deleted_accounts
             .retain(|_, end| at_ms.saturating_sub(end.at_ms) < DELETED_ACCOUNT_RETENTION_MS);
-        self.user_accounts
+        self.tables
+            .user_accounts
             .deleted_accounts
             .insert(account, AccountDeletion { at_ms, is_erased: ended.users_to_erase.is_some() });
-        self.user_accounts.accounts.retain(|_, of| *of != account);
+        self.tables.user_accounts.accounts.retain(|_, of| *of != account);
         self.revoke_account_access(account, ended);
         let Some(users) = &ended.users_to_erase else { return Ok(EventKind::Noted) };
         let users = users.iter().copied().chain(self.former_guests_of(account)).collect();

@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use chat_features::Feature;
 use chat_protocol::UnixMillis;
-use chat_state::{
-    channels::{Channel, MAX_ARCHIVED_CHANNELS},
-    command::ChannelCommand,
-};
+use chat_state::channels::{Channel, MAX_ARCHIVED_CHANNELS, action::UserAction};
 
 use crate::{
     clients::context::CommandContext,
@@ -58,12 +55,12 @@ pub(super) fn archive_channel(
     for member in channel.members.users() {
         announce_account_to_shard(cx, channel.id.shard, member);
     }
-    let command =
-        ChannelCommand::Archive { channel: channel.id, account: replicas.acting_account(user), prefix };
+    let account = replicas.acting_account(user);
+    let action = UserAction::Archive { channel: channel.id, account: account.as_ref(), prefix: &prefix };
     change_registration(
         cx,
         context,
-        command,
+        action,
         format!("{name} is archived. To undo that, write /msg ChanServ REOPEN {name}"),
     );
     Ok(())
@@ -85,8 +82,8 @@ pub(super) fn reopen_channel(
     }
     require_shard_capacity(cx.room, name)?;
     let account = replicas.acting_account(cx.identity.user);
-    let command = ChannelCommand::Reopen { channel: channel.id, account, prefix };
-    change_registration(cx, context, command, format!("{name} is open again."));
+    let action = UserAction::Reopen { channel: channel.id, account: account.as_ref(), prefix: &prefix };
+    change_registration(cx, context, action, format!("{name} is open again."));
     Ok(())
 }
 

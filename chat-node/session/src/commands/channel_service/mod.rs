@@ -7,8 +7,8 @@ pub(crate) mod ranks;
 pub(crate) mod registration;
 
 use chat_state::{
-    channels::Registration,
-    command::{AccountId, ChannelCommand, Command, MemberRank},
+    channels::{Registration, action::UserAction},
+    command::{AccountId, MemberRank},
     directory::Account,
 };
 
@@ -124,23 +124,22 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
     LineOutcome::Done
 }
 
-/// Submits `command`, which changes a channel's ChanServ registration, to the log. Sends `success_notice`
+/// Submits `action`, which changes a channel's ChanServ registration, to the log. Sends `success_notice`
 /// to the user once the change is applied.
 fn change_registration(
     cx: &mut CommandContext<'_>,
     context: &ChanServContext<'_>,
-    command: ChannelCommand,
+    action: UserAction<'_>,
     success_notice: String,
 ) {
-    let is_writable = match command {
-        ChannelCommand::Unregister { .. } => cx.check_log_writable(Service::ChanServ.name()),
+    let is_writable = match action {
+        UserAction::Unregister { .. } => cx.check_log_writable(Service::ChanServ.name()),
         _ => cx.check_writable(Service::ChanServ.name()),
     };
     if is_writable {
-        let command = cx.room.with_operator_privileges(cx.identity, command);
         let kind = PendingKind::Registration { name: context.channel.name.to_string(), success_notice };
         let shard = context.channel.id.shard;
-        cx.propose(shard, Command::Channel(command), kind);
+        cx.propose_action(shard, action, kind);
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use chat_features::Feature;
 use chat_protocol::casemap;
 use chat_state::{
-    command::{AccountId, ChannelCommand, Command, MemberRank},
+    channels::action::{ServerAction, UserAction},
+    command::{AccountId, Command, MemberRank},
     directory::AccountKind,
     ids::UserId,
 };
@@ -108,27 +109,28 @@ pub(super) fn change_access(
         Some(rank) => format!("{} becomes {} when joining {name}.", account.name, rank_name(rank)),
         None => format!("{} is removed from the list of {name}.", account.name),
     };
-    let command = ChannelCommand::SetAccess { channel: context.channel.id, by, account, rank };
-    change_registration(cx, context, command, done);
+    let action = UserAction::SetAccess { channel: context.channel.id, by: &by, account: &account, rank };
+    change_registration(cx, context, action, done);
     Ok(())
 }
 
 /// Returns the command that grants `rank` to a channel member, with the server as the source of the mode change.
 fn grant_rank_command(room: &RoomView, user: UserId, channel: &ChannelRef, rank: MemberRank) -> Command {
-    let nick = room.replicas.nick_or(user, "");
-    let by = Arc::from(&*room.config.server_name);
+    let level = room.replicas.shard(channel.id.shard).level();
+    let nick = &room.replicas.nick_or(user, "");
+    let by = &Arc::from(&*room.config.server_name);
     let is_lent = rank == MemberRank::Operator
-        && room.replicas.shard(channel.id.shard).level().supports(Feature::SignInRules)
+        && level.supports(Feature::SignInRules)
         && room.replicas.directory().account_of(user).is_some_and(|account| {
             account.kind == AccountKind::Identified
                 && room.is_configured_channel_operator(account, &channel.name)
         });
-    let command = if is_lent {
-        ChannelCommand::SetProviderRank { channel: channel.id, user, nick, set: true, by }
+    let action = if is_lent {
+        ServerAction::SetProviderRank { channel: channel.id, user, nick, set: true, by }
     } else {
-        ChannelCommand::GrantRank { channel: channel.id, user, nick, rank, by }
+        ServerAction::GrantRank { channel: channel.id, user, nick, rank, by }
     };
-    Command::Channel(command)
+    action.encode(level)
 }
 
 pub(super) fn parse_rank(word: &str) -> Option<MemberRank> {

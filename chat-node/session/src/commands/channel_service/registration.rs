@@ -5,8 +5,8 @@ use std::sync::Arc;
 use chat_features::Feature;
 use chat_protocol::UnixMillis;
 use chat_state::{
-    channels::MAX_REGISTERED_CHANNELS,
-    command::{AccountId, ChannelCommand, MemberRank},
+    channels::{MAX_REGISTERED_CHANNELS, action::UserAction},
+    command::{AccountId, MemberRank},
     directory::Account,
 };
 
@@ -28,8 +28,8 @@ pub(super) fn register_channel(
 ) -> Result<(), String> {
     let founder = prepare_registration(cx, context)?;
     let done = format!("{} is registered, and you are its founder.", context.channel.name);
-    let command = ChannelCommand::Register { channel: context.channel.id, founder };
-    change_registration(cx, context, command, done);
+    let action = UserAction::Register { channel: context.channel.id, founder: &founder };
+    change_registration(cx, context, action, done);
     Ok(())
 }
 
@@ -39,7 +39,12 @@ pub(super) fn keep_channel(cx: &mut CommandContext<'_>, context: &ChanServContex
     let founder =
         if is_registered { require_founder(cx, context)? } else { prepare_registration(cx, context)? };
     let done = format!("{} is kept, with its history, until it is dropped.", context.channel.name);
-    change_registration(cx, context, ChannelCommand::Keep { channel: context.channel.id, founder }, done);
+    change_registration(
+        cx,
+        context,
+        UserAction::Keep { channel: context.channel.id, founder: &founder },
+        done,
+    );
     Ok(())
 }
 
@@ -66,7 +71,7 @@ pub(super) fn transfer_channel(
         require_founder_capacity(cx, &to)?;
     }
     let done = format!("{} is now the founder of {name}.", to.name);
-    change_registration(cx, context, ChannelCommand::Transfer { channel: *channel, by, to }, done);
+    change_registration(cx, context, UserAction::Transfer { channel: *channel, by: &by, to: &to }, done);
     Ok(())
 }
 
@@ -81,7 +86,7 @@ pub(super) fn unregister_channel(
     } else {
         format!("{name} is not registered any more. Its history is deleted as soon as it is empty.")
     };
-    change_registration(cx, context, ChannelCommand::Unregister { channel: context.channel.id, by }, done);
+    change_registration(cx, context, UserAction::Unregister { channel: context.channel.id, by: &by }, done);
     Ok(())
 }
 

@@ -401,7 +401,7 @@ impl ChannelShard {
                 if let Some(guest) =
                     person.guest().filter(|_| was_listed && !self.has_direct_conversations(person))
                 {
-                    self.user_accounts.last_nicks.remove(&guest);
+                    self.tables.user_accounts.last_nicks.remove(&guest);
                 }
             }
         }

@@ -8,11 +8,11 @@ use std::{
 use chat_features::FeatureLevel;
 use chat_session::{
     BackgroundJobs, ClientInfo, CloseReason, ConnectionId, Framing, ManagedEntries, Now, ProviderUser,
-    SessionConfig, SettingsRevision, Worker, derive_password_keys,
+    SessionConfig, SettingsRevision, UserAttribute, Worker, derive_password_keys,
 };
 use chat_state::{
     channels::ChannelShard,
-    command::{Command, Credentials, DirectoryCommand, IdentityHash, NameSource},
+    command::{Attestation, Command, Credentials, DirectoryCommand, IdentityHash, NameSource},
     directory::Directory,
     entry::{Entry, ProducerStamp, Proposal, Request},
     ids::{Incarnation, Index, Lineage, MemberId, ShardId},
@@ -406,6 +406,13 @@ impl Room {
         self.entries.push((ShardId::DIRECTORY, entry));
     }
 
+    /// Reloads the node's configuration and [`Self::settings`] without a restart.
+    pub(crate) fn reconfigure(&mut self, change: impl FnOnce(&mut SessionConfig)) {
+        change(&mut self.config);
+        self.worker.reconfigure(self.config.clone());
+        self.background_jobs.set_settings(self.settings.clone(), SettingsRevision::Automatic);
+    }
+
     /// Passes the node a scan of the account files.
     pub(crate) fn set_managed_accounts(&mut self, entries: &ManagedEntries) {
         self.worker.set_managed_accounts(Some(entries.clone()));
@@ -474,14 +481,22 @@ impl Room {
 }
 
 /// Verifies a token like a fake identity provider, which accepts any token of the form
-/// `<number>/<username>[=<display name>]/<anything>`. A `+` stands for a space.
-fn verify_token(token: &str) -> Result<ProviderUser, String> {
+/// `<number>/<username>[=<display name>]/<anything>`. A `+` stands for a space. The rest can contain the claims
+/// `iat=<Unix seconds>` and `group=<name>`, separated by slashes.
+pub(crate) fn verify_token(token: &str) -> Result<ProviderUser, String> {
     let (number, account) = token.split_once('/').ok_or("The token has expired")?;
     let account = account.split('/').next().filter(|name| !name.is_empty()).ok_or("The token has expired")?;
     let number = number.parse().map_err(|_| "The token has expired")?;
     let names = account.replace('+', " ");
     let (account, display_name) =
         names.split_once('=').map_or((&*names, None), |(name, full)| (name, Some(full)));
+    let claims = |prefix| token.split('/').filter_map(move |part| part.strip_prefix(prefix));
+    let attestation = Attestation {
+        facts: claims("group=")
+            .map(|value| UserAttribute::Claim { name: "groups", value }.to_fact())
+            .collect(),
+        issued_at_s: claims("iat=").find_map(|seconds| seconds.parse().ok()).unwrap_or(0),
+    };
     Ok(ProviderUser {
         subject: format!("{number}"),
         identities: vec![IdentityHash([number; 32])],
@@ -489,7 +504,7 @@ fn verify_token(token: &str) -> Result<ProviderUser, String> {
         account: Ok((account.to_owned(), NameSource::Username)),
         display_name: display_name.map(str::to_owned),
         email: None,
-        attestation: Default::default(),
+        attestation,
     })
 }
 

@@ -10,6 +10,7 @@ mod messages;
 mod properties;
 mod random;
 mod registrations;
+mod released_logs;
 mod replay;
 mod replay_limits;
 mod restart;

@@ -21,9 +21,11 @@ use chat_state::{
 };
 use contract::config::ConnectionLimits;
 
-use self::disk::Disk;
+use self::{capture::LogCapture, disk::Disk};
 use super::random::Seeded;
 
+#[path = "../../../../state/tests/state/room/capture.rs"]
+mod capture;
 // Other crates include this file by its path.
 #[path = "disk.rs"]
 mod disk;
@@ -48,6 +50,7 @@ pub(crate) struct Room {
     /// The state that the node started from. `entries` holds everything committed since then.
     started_from: (Directory, Vec<ChannelShard>),
     entries: Vec<(ShardId, Arc<Entry>)>,
+    capture: LogCapture,
     pub(crate) now: Now,
     /// Clock skew of the directory shard: milliseconds added to the timestamps of its entries.
     pub(crate) directory_ahead_ms: u64,
@@ -111,6 +114,7 @@ impl Room {
             channel_modes: BTreeMap::new(),
         };
         change(&mut config);
+        let level = level.min(capture::max_initial_level());
         let channels =
             (1..=shards).map(|shard| ChannelShard::new(ShardId(shard), shards, Lineage(0))).collect();
         let directory = Directory::new(Lineage(0));
@@ -121,6 +125,7 @@ impl Room {
             lines: 0,
             started_from: (worker.directory().clone(), worker.channels().to_vec()),
             entries: Vec::new(),
+            capture: LogCapture::new(shards),
             worker,
             background_jobs: BackgroundJobs::new(MemberId(1), settings.clone(), SettingsRevision::Automatic)
                 .with_max_level(level),
@@ -360,6 +365,7 @@ impl Room {
             let proposals = vec![Proposal::begin_lineage(lineage)];
             let entry = Arc::new(Entry { index: log.last, time_ms: self.now.unix_ms, proposals });
             self.worker.on_committed(*shard, &entry, self.now);
+            self.capture.push(*shard, &entry);
             self.entries.push((*shard, Arc::clone(&entry)));
         }
         self.run_until_idle();
@@ -403,6 +409,7 @@ impl Room {
         });
         let entry = Arc::new(log.next_entry(node, self.now.unix_ms));
         self.worker.on_committed(ShardId::DIRECTORY, &entry, self.now);
+        self.capture.push(ShardId::DIRECTORY, &entry);
         self.entries.push((ShardId::DIRECTORY, entry));
     }
 
@@ -467,6 +474,7 @@ impl Room {
             entry.encode(&mut bytes);
             assert_eq!(Entry::decode(&bytes).as_ref(), Ok(&*entry), "entries survive their bytes");
             self.worker.on_committed(*shard, &entry, self.now);
+            self.capture.push(*shard, &entry);
             self.entries.push((*shard, Arc::clone(&entry)));
             if self.repeats_entries {
                 log.last.0 += 1;
@@ -474,6 +482,7 @@ impl Room {
                     Entry { index: log.last, time_ms: entry.time_ms, proposals: entry.proposals.clone() };
                 let again = Arc::new(again);
                 self.worker.on_committed(*shard, &again, self.now);
+                self.capture.push(*shard, &again);
                 self.entries.push((*shard, again));
             }
         }

@@ -8,7 +8,6 @@ mod step;
 
 use std::collections::BTreeSet;
 
-use chat_features::FeatureLevel;
 use chat_state::{
     command::{ChannelCommand, Command, CommonCommand, DirectoryCommand, DisconnectAction, TokenHash},
     entry::Proposal,
@@ -20,7 +19,7 @@ use chat_state::{
 use proptest::prelude::*;
 
 pub use self::step::{Step, step};
-use super::room::{ClientSession, DIRECTORY, Room};
+use super::room::{ClientSession, DIRECTORY, Room, capture};
 
 /// Returns a proptest configuration that runs `cases` cases, unless `PROPTEST_CASES` overrides the number.
 pub fn config(cases: u32) -> ProptestConfig {
@@ -69,7 +68,7 @@ impl Scenario {
             last_sent: None,
             resume_window_ms,
         };
-        let raise = Command::Common(CommonCommand::RaiseLevel(FeatureLevel::SUPPORTED));
+        let raise = Command::Common(CommonCommand::RaiseLevel(capture::max_initial_level()));
         for shard in all_shards(&scenario.room) {
             scenario.room.propose_as_node(nodes[0], shard, raise.clone());
         }

@@ -7,6 +7,7 @@
     reason = "the tests of chat-history include it too, and use a part of it"
 )]
 
+pub mod capture;
 pub mod history;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -41,6 +42,7 @@ pub struct Room {
     pub outcomes: BTreeMap<ShardId, Vec<Outcome>>,
     sequences: BTreeMap<(Incarnation, ShardId), u64>,
     tokens: u32,
+    capture: capture::LogCapture,
     /// The client address used for new sessions.
     pub host: String,
 }
@@ -83,6 +85,7 @@ impl Room {
             outcomes: BTreeMap::new(),
             sequences: BTreeMap::new(),
             tokens: 0,
+            capture: capture::LogCapture::new(shards),
             host: "host.example".to_owned(),
         }
     }
@@ -97,7 +100,7 @@ impl Room {
     /// Raises every shard to the latest feature level.
     pub fn raise_level(&mut self, node: Incarnation) {
         for shard in (0..=self.shard_count()).map(ShardId) {
-            let raise = Command::Common(CommonCommand::RaiseLevel(FeatureLevel::SUPPORTED));
+            let raise = Command::Common(CommonCommand::RaiseLevel(capture::max_initial_level()));
             expect_event(self.propose_as_node(node, shard, raise));
         }
     }
@@ -126,6 +129,7 @@ impl Room {
             self.shards[usize::from(shard.0) - 1].apply(&entry, |_, outcome| outcomes.push(outcome));
         }
         assert_eq!(outcomes.len(), entry.proposals.len(), "one outcome for each proposal");
+        self.capture.push(shard, &entry);
         self.log.entry(shard).or_default().push(entry);
         self.outcomes.entry(shard).or_default().extend(outcomes.iter().cloned());
         outcomes

@@ -6,12 +6,9 @@ use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{
-        AccountId, Fingerprint, HostKey, IdentityHash, NameSource, OpenSession, PasswordKeys, Period,
-        SignInProof, SignedIn,
-    },
+    command::{AccountId, Fingerprint, HostKey, IdentityHash, NameSource, OpenSession, PasswordKeys, Period},
     directory::{
-        Directory,
+        Directory, Proof, SignIn,
         absent_users::{AbsentUsers, MAX_ABSENCE_MS, NEVER_EXPIRES},
         account_links::{AccountIndex, AccountLinks},
         account_numbers::{AccountNumbers, ErasureTargets},
@@ -262,29 +259,28 @@ impl Accounts {
     /// through the identity provider, the returned account may not exist yet.
     fn validate_sign_in(
         &self,
-        signed_in: &SignedIn,
+        signed_in: SignIn<'_>,
         current_account: Option<&str>,
     ) -> Result<String, Refusal> {
-        let name = folded(&signed_in.account);
+        let name = folded(signed_in.account);
         let account = self.accounts.get(name.as_str());
-        match &signed_in.proof {
-            SignInProof::PasswordSetAt(position) => account
-                .filter(|account| account.password_set_at == *position)
+        match signed_in.proof {
+            Proof::PasswordSetAt(position) => account
+                .filter(|account| account.password_set_at == position)
                 .map(|_| name)
                 .ok_or(Refusal::SignInOutdated),
-            SignInProof::Device(token) => {
+            Proof::Device(token) => {
                 self.devices.signed_in_at_ms(&name, token).map(|_| name).ok_or(Refusal::SignInOutdated)
             }
-            SignInProof::Attested(person) | SignInProof::AttestedWithProfile(person, _)
+            Proof::Provider { user: Some(person), .. }
                 if person.name_source == NameSource::Link
                     && account.is_some_and(|account| account.kind == AccountKind::Identified) =>
             {
                 Ok(name)
             }
-            SignInProof::Attested(person) | SignInProof::AttestedWithProfile(person, _) => {
-                self.resolve_identity_account(&person.identity, name, current_account)
+            Proof::Provider { identity, .. } => {
+                self.resolve_identity_account(identity, name, current_account)
             }
-            SignInProof::Identity(identity) => self.resolve_identity_account(identity, name, current_account),
         }
     }
 
@@ -441,7 +437,7 @@ impl Directory {
     pub(super) fn sign_in(
         &mut self,
         Origin { user, session, .. }: Origin,
-        signed_in: &SignedIn,
+        signed_in: SignIn<'_>,
     ) -> Result<Effect, Refusal> {
         let account = self.validate_sign_in(signed_in, Some(user))?;
         self.reject_account_switch(user, &account)?;
@@ -470,7 +466,7 @@ impl Directory {
         &mut self,
         node: Incarnation,
         open: &OpenSession,
-        signed_in: Option<&SignedIn>,
+        signed_in: Option<SignIn<'_>>,
         host_key: Option<&HostKey>,
     ) -> Result<Effect, Refusal> {
         let Some(signed_in) = signed_in else { return self.open_user(node, open, None, host_key) };
@@ -500,13 +496,13 @@ impl Directory {
     /// `user` is the client's user ID, or `None` if the client is still registering its connection.
     pub(super) fn validate_sign_in(
         &self,
-        signed_in: &SignedIn,
+        signed_in: SignIn<'_>,
         user: Option<UserId>,
     ) -> Result<String, Refusal> {
         let present = user.and_then(|user| self.accounts.account_name_of(user));
         let name = self.accounts.validate_sign_in(signed_in, present)?;
         let limit = usize::from(self.settings().limits.nick_length);
-        if self.accounts.accounts.contains_key(name.as_str()) || is_valid_nick(&signed_in.account, limit) {
+        if self.accounts.accounts.contains_key(name.as_str()) || is_valid_nick(signed_in.account, limit) {
             Ok(name)
         } else {
             Err(Refusal::InvalidNick)
@@ -518,11 +514,9 @@ impl Directory {
     ///
     /// A newly linked account loses its password, because someone else may know that password. Does nothing
     /// unless the user signed in through the identity provider.
-    fn link_identity(&mut self, signed_in: &SignedIn, account: &str) -> OwnerChange {
-        let identity = match &signed_in.proof {
-            SignInProof::Identity(identity) => *identity,
-            SignInProof::Attested(person) | SignInProof::AttestedWithProfile(person, _) => person.identity,
-            SignInProof::PasswordSetAt(_) | SignInProof::Device(_) => return OwnerChange::Unchanged,
+    fn link_identity(&mut self, signed_in: SignIn<'_>, account: &str) -> OwnerChange {
+        let Proof::Provider { identity: &identity, user, profile } = signed_in.proof else {
+            return OwnerChange::Unchanged;
         };
         let owner = match self.account(account).map(|account| account.kind) {
             _ if self.accounts.identities.account_of(&identity) == Some(account) => OwnerChange::Unchanged,
@@ -533,15 +527,15 @@ impl Directory {
             self.accounts.identities.remove_account(account);
         }
         if owner != OwnerChange::Unchanged {
-            self.save_account(&signed_in.account, None, AccountKind::Identified);
+            self.save_account(signed_in.account, None, AccountKind::Identified);
             self.accounts.certificates.remove_account(account);
             let name = self.accounts.shared_name(account);
             self.accounts.identities.insert(identity, name);
         }
-        if let Some(person) = signed_in.proof.attested_user() {
+        if let Some(person) = user {
             self.record_provider_sign_in(account, person, owner);
         }
-        if let SignInProof::AttestedWithProfile(person, profile) = &signed_in.proof {
+        if let (Some(person), Some(profile)) = (user, profile) {
             self.record_provider_profile(account, profile, person.attestation.issued_at_s, owner);
         }
         owner

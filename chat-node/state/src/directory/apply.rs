@@ -6,9 +6,9 @@ use std::sync::Arc;
 use chat_features::Feature;
 
 use crate::{
-    command::{Command, CommonCommand, DirectoryCommand, DisconnectAction},
+    command::{Command, CommonCommand, DirectoryCommand},
     deletions::DeletionTarget,
-    directory::{Directory, detached_sessions::DetachedSessions},
+    directory::{Directory, DirectoryAction, UserAction, detached_sessions::DetachedSessions},
     entry::{Entry, Origin, Proposal},
     event::{Event, EventKind},
     ids::{Position, UserId},
@@ -107,143 +107,102 @@ impl Directory {
             Command::Common(command) => self.execute_common_command(command),
             Command::Channel(_) => Err(Refusal::Malformed),
             Command::Directory(command) => {
-                let (actor, event) = self.execute_directory_command(proposal, command)?;
-                self.track_session_device(proposal.origin, command, &event);
+                let action = DirectoryAction::from(command);
+                let (actor, event) = self.execute_action(proposal, action)?;
+                self.track_session_device(proposal.origin, action, &event);
                 Ok((actor, event))
             }
         }
     }
 
-    fn execute_directory_command(
+    fn execute_action(
         &mut self,
         proposal: &Proposal,
-        command: &DirectoryCommand,
+        action: DirectoryAction<'_>,
     ) -> Result<Effect, Refusal> {
         let node = proposal.producer.incarnation;
-        match command {
-            DirectoryCommand::RegisterNode { .. } => Err(Refusal::Malformed),
-            DirectoryCommand::Open(open) => self.open_user(node, open, None, None),
-            DirectoryCommand::Attach(attach) => self.attach(node, attach),
-            DirectoryCommand::Detach { session, generation, reason } => {
-                self.disconnect_without_cause(*session, *generation, DisconnectAction::Detach, reason)
+        match action {
+            DirectoryAction::User(action) => {
+                self.execute_user_action(self.validated_origin(proposal)?, action)
             }
-            DirectoryCommand::DetachForRelocation { session, generation, reason } => self
-                .disconnect_without_cause(
-                    *session,
-                    *generation,
-                    DisconnectAction::DetachForRelocation,
-                    reason,
-                ),
-            DirectoryCommand::ConfirmToken { session, generation } => {
-                self.confirm_token(*session, *generation)
+            // `apply_one` handles registrations.
+            DirectoryAction::RegisterNode { .. } => Err(Refusal::Malformed),
+            DirectoryAction::Open { open, signed_in, host_key } => {
+                self.open_with_sign_in(node, open, signed_in, host_key)
             }
-            DirectoryCommand::Close { session, generation, reason } => {
-                self.disconnect_without_cause(*session, *generation, DisconnectAction::Close, reason)
+            DirectoryAction::Attach(attach) => self.attach(node, attach),
+            DirectoryAction::Disconnect { session, generation, action, cause, reason } => {
+                self.disconnect(session, generation, action, cause, reason)
             }
-            DirectoryCommand::Disconnect { session, generation, action, cause, reason } => {
-                self.disconnect(*session, *generation, *action, *cause, reason)
+            DirectoryAction::ConfirmToken { session, generation } => self.confirm_token(session, generation),
+            DirectoryAction::Expire { session, generation } => self.expire(session, generation),
+            DirectoryAction::ReleaseNick { user, forgotten } => self.release_nick(user, forgotten),
+            DirectoryAction::CloseAbsentUser { user } => self.close_absent_user(user),
+            DirectoryAction::AnnounceAway { user } => self.announce_away(user),
+            DirectoryAction::SetFaultTolerance { revision, node_failures } => {
+                self.set_tolerance(node, revision, node_failures)
             }
-            DirectoryCommand::Expire { session, generation } => self.expire(*session, *generation),
-            DirectoryCommand::ReleaseNick { user, forgotten } => self.release_nick(*user, forgotten),
-            DirectoryCommand::SetFaultTolerance { revision, node_failures } => {
-                self.set_tolerance(node, *revision, *node_failures)
+            DirectoryAction::RegisterBeforeOpen { request, account, password } => {
+                self.register_before_open(request, account, password)
             }
-            DirectoryCommand::SetMemoryShortage(shortage) => self.set_memory_shortage(node, *shortage),
-            DirectoryCommand::Nick { nick } => self.change_nick(self.requesting_user(proposal)?, nick),
-            DirectoryCommand::Away { message } => {
-                let Origin { user, session, .. } = self.validated_origin(proposal)?;
-                self.set_session_away(user, session, message.as_deref())
+            DirectoryAction::ManageAccount { account, credentials } => {
+                self.manage_account(account, credentials)
             }
-            DirectoryCommand::RealName { real_name } => {
-                self.set_real_name(self.requesting_user(proposal)?, real_name)
-            }
-            DirectoryCommand::SetDisplayName { name } => {
-                self.set_display_name(self.requesting_user(proposal)?, name.as_deref())
-            }
-            DirectoryCommand::UserModes { set, clear } => {
-                self.set_user_modes(self.requesting_user(proposal)?, *set, *clear)
-            }
-            DirectoryCommand::AllowShards { shards } => {
-                self.add_user_shards(self.requesting_user(proposal)?, shards)
-            }
-            DirectoryCommand::OpenWithIdentity { signed_in, host_key, open } => {
-                self.open_with_sign_in(node, open, signed_in.as_ref(), host_key.as_ref())
-            }
-            DirectoryCommand::RegisterAccount { password } => {
-                self.register_account(self.requesting_user(proposal)?, password)
-            }
-            DirectoryCommand::SignIn(signed_in) => self.sign_in(self.validated_origin(proposal)?, signed_in),
-            DirectoryCommand::SetPassword { password } => {
-                self.set_password(self.validated_origin(proposal)?, password)
-            }
-            DirectoryCommand::DeleteAccount { with_messages } => {
-                self.delete_account(self.requesting_user(proposal)?, *with_messages)
-            }
-            DirectoryCommand::Announce { text } => self.announce(self.requesting_user(proposal)?, text),
-            DirectoryCommand::ConfirmErasure { users } => self.confirm_erasure(users),
-            DirectoryCommand::ManageAccount { account, credentials } => {
-                self.manage_account(account, credentials.as_ref())
-            }
-            DirectoryCommand::SetServerOperator { is_operator } => {
-                self.set_server_operator(self.requesting_user(proposal)?, *is_operator)
-            }
-            DirectoryCommand::BanFromServer { mask, seconds, reason } => {
-                self.ban_from_server(self.requesting_user(proposal)?, mask, *seconds, reason)
-            }
-            DirectoryCommand::SetAlwaysOn { is_on } => {
-                self.set_always_on(self.requesting_user(proposal)?, *is_on)
-            }
-            DirectoryCommand::ModerateAccount { account, password } => {
-                self.moderate_account(self.validated_origin(proposal)?, account, password.as_ref())
-            }
-            DirectoryCommand::MarkRead { target, at_ms } => {
-                self.mark_read(self.requesting_user(proposal)?, target, *at_ms)
-            }
-            DirectoryCommand::SetCertificate { certificate, signs_in } => {
-                self.set_certificate(self.validated_origin(proposal)?, *certificate, *signs_in)
-            }
-            DirectoryCommand::RememberDevice { signed_in, token, max_devices } => {
-                self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *max_devices)
-            }
-            DirectoryCommand::ForgetDevice { account, token } => {
-                self.forget_device(self.requesting_user(proposal)?, account, token)
-            }
-            DirectoryCommand::SignOutEverywhere => self.sign_out_everywhere(self.requesting_user(proposal)?),
-            DirectoryCommand::SignOutAllUsers => self.sign_out_all_users(self.validated_origin(proposal)?),
-            DirectoryCommand::OpenMailbox { account, shards } => {
-                self.open_mailbox(self.requesting_user(proposal)?, account, *shards)
-            }
-            DirectoryCommand::RegisterBeforeOpen { request, account, password } => {
-                self.register_before_open(*request, account, password)
-            }
-            DirectoryCommand::Provider(command) => self.execute_provider_command(proposal, command),
-            DirectoryCommand::ForgetAccount { account } => self.forget_account(*account),
-            DirectoryCommand::AnnounceAway { user } => self.announce_away(*user),
-            DirectoryCommand::SetPreference { preference, is_set } => {
-                self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
-            }
-            DirectoryCommand::ForgetChannelSettings { names } => {
-                let user = self.requesting_user(proposal)?;
-                self.remove_read_markers(user, names);
-                self.remove_notification_levels(user, names);
-                Ok((Some(user), EventKind::PreferencesChanged))
-            }
-            DirectoryCommand::File(command) => {
+            DirectoryAction::ForgetAccount { account } => self.forget_account(account),
+            DirectoryAction::ConfirmErasure { users } => self.confirm_erasure(users),
+            DirectoryAction::Attest { identity, attestation } => self.attest(identity, attestation),
+            DirectoryAction::RevokeServerOperator { user } => self.revoke_server_operator(user),
+            DirectoryAction::SetMemoryShortage(shortage) => self.set_memory_shortage(node, shortage),
+            DirectoryAction::File(command) => {
                 self.files.apply(command, self.state.common.time_ms).map(|()| (None, EventKind::Noted))
             }
-            DirectoryCommand::Push(command) => self.execute_push_command(proposal, command),
-            DirectoryCommand::CloseAbsentUser { user } => self.close_absent_user(*user),
-            DirectoryCommand::UnbanFromServer { mask } => {
-                self.unban_from_server(self.requesting_user(proposal)?, mask)
-            }
-            DirectoryCommand::Kill { user, reason } => {
-                self.kill(self.requesting_user(proposal)?, *user, reason)
-            }
+            DirectoryAction::Push(command) => self.execute_push_command(proposal, command),
         }
     }
 
-    pub(super) fn requesting_user(&self, proposal: &Proposal) -> Result<UserId, Refusal> {
-        self.validated_origin(proposal).map(|origin| origin.user)
+    fn execute_user_action(&mut self, origin: Origin, action: UserAction<'_>) -> Result<Effect, Refusal> {
+        let by = origin.user;
+        match action {
+            UserAction::SignIn(signed_in) => self.sign_in(origin, signed_in),
+            UserAction::BecomeServerOperator { account } => Ok(self.add_server_operator(by, account)),
+            UserAction::ResignServerOperator => self.remove_server_operator(by),
+            UserAction::Nick { nick } => self.change_nick(by, nick),
+            UserAction::Away { message } => self.set_session_away(by, origin.session, message),
+            UserAction::RealName { real_name } => self.set_real_name(by, real_name),
+            UserAction::SetDisplayName { name } => self.set_display_name(by, name),
+            UserAction::UserModes { set, clear } => self.set_user_modes(by, set, clear),
+            UserAction::AllowShards { shards } => self.add_user_shards(by, shards),
+            UserAction::OpenMailbox { account, shards } => self.open_mailbox(by, account, shards),
+            UserAction::MarkRead { target, at_ms } => self.mark_read(by, target, at_ms),
+            UserAction::SetPreference { preference, is_set } => self.set_preference(by, preference, is_set),
+            UserAction::ForgetChannelSettings { names } => {
+                self.remove_read_markers(by, names);
+                self.remove_notification_levels(by, names);
+                Ok((Some(by), EventKind::PreferencesChanged))
+            }
+            UserAction::RegisterAccount { password } => self.register_account(by, password),
+            UserAction::SetPassword { password } => self.set_password(origin, password),
+            UserAction::SetCertificate { certificate, signs_in } => {
+                self.set_certificate(origin, certificate, signs_in)
+            }
+            UserAction::SetAlwaysOn { is_on } => self.set_always_on(by, is_on),
+            UserAction::DeleteAccount { with_messages } => self.delete_account(by, with_messages),
+            UserAction::RememberDevice { signed_in, token, max_devices } => {
+                self.remember_device(by, signed_in, token, max_devices)
+            }
+            UserAction::ForgetDevice { account, token } => self.forget_device(by, account, token),
+            UserAction::SignOutEverywhere => self.sign_out_everywhere(by),
+            UserAction::SignOutAllUsers => self.sign_out_all_users(origin),
+            UserAction::Announce { text } => self.announce(by, text),
+            UserAction::Kill { user, reason } => self.kill(by, user, reason),
+            UserAction::BanFromServer { mask, seconds, reason } => {
+                self.ban_from_server(by, mask, seconds, reason)
+            }
+            UserAction::UnbanFromServer { mask } => self.unban_from_server(by, mask),
+            UserAction::ModerateAccount { account, password } => {
+                self.moderate_account(origin, account, password)
+            }
+        }
     }
 
     /// Returns the user and session that made `proposal`. Fails if the session has since been resumed on

@@ -7,9 +7,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{Attestation, AttestedUser, NameSource, ProviderCommand},
+    command::{Attestation, AttestedUser, IdentityHash, NameSource},
     directory::{Directory, apply::Effect},
-    entry::Proposal,
     event::EventKind,
     ids::{Position, SessionId, UserId},
     names::folded,
@@ -137,30 +136,13 @@ impl Directory {
         attested
     }
 
-    pub(super) fn execute_provider_command(
+    pub(super) fn attest(
         &mut self,
-        proposal: &Proposal,
-        command: &ProviderCommand,
+        identity: &IdentityHash,
+        attestation: &Attestation,
     ) -> Result<Effect, Refusal> {
-        match command {
-            ProviderCommand::Attest { identity, attestation } => {
-                let account =
-                    self.accounts.identities.account_of(identity).ok_or(Refusal::NoChange)?.to_owned();
-                self.record_attestation(&account, attestation);
-                Ok((None, EventKind::Attested))
-            }
-            ProviderCommand::GrantServerOperator { account } => {
-                let user = self.requesting_user(proposal)?;
-                let effect = self.set_server_operator(user, true)?;
-                self.accounts.attestations.server_operators.insert(user, account.clone());
-                Ok(effect)
-            }
-            ProviderCommand::RevokeServerOperator { user }
-                if self.provider_operators().contains_key(user) =>
-            {
-                self.set_server_operator(*user, false)
-            }
-            ProviderCommand::RevokeServerOperator { .. } => Err(Refusal::NoChange),
-        }
+        let account = self.accounts.identities.account_of(identity).ok_or(Refusal::NoChange)?.to_owned();
+        self.record_attestation(&account, attestation);
+        Ok((None, EventKind::Attested))
     }
 }

@@ -6,8 +6,8 @@ use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{SignedIn, TokenHash},
-    directory::{Accounts, Directory, apply::Effect},
+    command::TokenHash,
+    directory::{Accounts, Directory, SignIn, apply::Effect},
     entry::Origin,
     event::EventKind,
     ids::{SessionId, UserId},
@@ -65,7 +65,7 @@ impl Directory {
     pub(super) fn remember_device(
         &mut self,
         by: UserId,
-        signed_in: &SignedIn,
+        signed_in: SignIn<'_>,
         token: TokenHash,
         max_devices: u16,
     ) -> Result<Effect, Refusal> {

@@ -1,5 +1,6 @@
 //! The directory shard (shard 0): users, their sessions, and the nodes that the sessions are attached to.
 //!
+//! - Input: `action.rs`, its stored forms in `stored_commands.rs`, and the dispatch in `apply.rs`.
 //! - Presence: `users.rs`, `sessions.rs`, `away.rs`, `nodes.rs`, and the limits on detached sessions in
 //!   `detached_sessions.rs`.
 //! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `read_markers.rs`,
@@ -17,6 +18,7 @@ mod absent_users;
 mod account_links;
 mod account_numbers;
 mod accounts;
+mod action;
 mod apply;
 mod attestations;
 mod away;
@@ -40,6 +42,7 @@ mod server_bans;
 mod server_operators;
 mod sessions;
 mod snapshot;
+mod stored_commands;
 mod tolerance;
 mod users;
 
@@ -54,6 +57,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     accounts::{Account, AccountKind, Accounts},
+    action::{DirectoryAction, Proof, SignIn, UserAction},
     attestations::AttestedAccount,
     away::BACKGROUND_AWAY_MESSAGE,
     data_id::DataId,
@@ -65,6 +69,7 @@ pub use self::{
     read_markers::MAX_MARKERS_PER_OWNER,
     server_bans::{ServerBan, ServerBans},
     snapshot::Snapshot,
+    stored_commands::CommandEncoder,
     tolerance::Tolerance,
 };
 use self::{
@@ -274,6 +279,11 @@ impl Directory {
             regular_users: BTreeSet::new(),
             last_evicted_change: Position(0),
         }
+    }
+
+    /// Returns the encoder for commands to this shard at its current feature level.
+    pub fn encoder(&self) -> CommandEncoder {
+        CommandEncoder { level: self.level() }
     }
 
     pub fn restores(&self) -> &Restores {

@@ -7,8 +7,8 @@ use chat_protocol::name::nick_of;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{DirectoryCommand, PushCommand, PushTarget, SignInProof, SignedIn, TokenHash, VapidKey},
-    directory::{Directory, apply::Effect},
+    command::{PushCommand, PushTarget, TokenHash, VapidKey},
+    directory::{Directory, DirectoryAction, Proof, SignIn, UserAction, apply::Effect},
     entry::{Origin, Proposal},
     event::EventKind,
     ids::{AccountNumber, Position, SessionId},
@@ -151,19 +151,19 @@ impl Directory {
         accounts
     }
 
-    /// Records the session's device token if `command`, which has just been applied, presented or issued one.
+    /// Records the session's device token if `action`, which has just been applied, presented or issued one.
     pub(super) fn track_session_device(
         &mut self,
         origin: Option<Origin>,
-        command: &DirectoryCommand,
+        action: DirectoryAction<'_>,
         event: &EventKind,
     ) {
-        let (DirectoryCommand::RememberDevice { token, .. }
-        | DirectoryCommand::SignIn(SignedIn { proof: SignInProof::Device(token), .. })
-        | DirectoryCommand::OpenWithIdentity {
-            signed_in: Some(SignedIn { proof: SignInProof::Device(token), .. }),
-            ..
-        }) = command
+        let (DirectoryAction::User(
+            UserAction::RememberDevice { token, .. }
+            | UserAction::SignIn(SignIn { proof: Proof::Device(&token), .. }),
+        )
+        | DirectoryAction::Open { signed_in: Some(SignIn { proof: Proof::Device(&token), .. }), .. }) =
+            action
         else {
             return;
         };
@@ -172,7 +172,7 @@ impl Directory {
             _ => origin.map(|origin| origin.session),
         };
         if let Some(session) = session.filter(|_| self.level().supports(Feature::Push)) {
-            self.accounts.push.session_devices.insert(session, *token);
+            self.accounts.push.session_devices.insert(session, token);
         }
     }
 

@@ -20,14 +20,28 @@ impl Directory {
         self.accounts.server_operators.len()
     }
 
-    pub(super) fn set_server_operator(&mut self, user: UserId, is_operator: bool) -> Result<Effect, Refusal> {
+    pub(super) fn add_server_operator(&mut self, user: UserId, account: Option<&str>) -> Effect {
+        self.accounts.server_operators.insert(user);
+        match account {
+            Some(account) => self.accounts.attestations.server_operators.insert(user, account.to_owned()),
+            None => self.accounts.attestations.server_operators.remove(&user),
+        };
+        (Some(user), EventKind::ServerOperatorChanged { user, is_operator: true })
+    }
+
+    pub(super) fn remove_server_operator(&mut self, user: UserId) -> Result<Effect, Refusal> {
         self.accounts.attestations.server_operators.remove(&user);
-        let operators = &mut self.accounts.server_operators;
-        let has_changed = if is_operator { operators.insert(user) } else { operators.remove(&user) };
-        if !has_changed && !is_operator {
+        if !self.accounts.server_operators.remove(&user) {
             return Err(Refusal::NoChange);
         }
-        Ok((Some(user), EventKind::ServerOperatorChanged { user, is_operator }))
+        Ok((Some(user), EventKind::ServerOperatorChanged { user, is_operator: false }))
+    }
+
+    pub(super) fn revoke_server_operator(&mut self, user: UserId) -> Result<Effect, Refusal> {
+        if !self.provider_operators().contains_key(&user) {
+            return Err(Refusal::NoChange);
+        }
+        self.remove_server_operator(user)
     }
 
     pub(super) fn require_server_operator(&self, user: UserId) -> Result<(), Refusal> {

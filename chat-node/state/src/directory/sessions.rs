@@ -7,7 +7,6 @@ use chat_entry::planted_bug;
 use crate::{
     channels::MAX_SESSIONS_PER_USER,
     command::{AttachSession, DisconnectAction, HostKey, OpenSession, QuitCause, TokenHash},
-    compatibility,
     directory::{
         Directory, Session, Token, User,
         apply::Effect,
@@ -223,17 +222,6 @@ impl Directory {
         found.disconnect_cause = cause;
         self.detached.insert(session, &address);
         Ok((Some(user), EventKind::Detached { user, session }))
-    }
-
-    /// Like [`Self::disconnect`], for the commands that record only the quit reason.
-    pub(super) fn disconnect_without_cause(
-        &mut self,
-        session: SessionId,
-        generation: Generation,
-        action: DisconnectAction,
-        reason: &str,
-    ) -> Result<Effect, Refusal> {
-        self.disconnect(session, generation, action, compatibility::quit_cause(reason), reason)
     }
 
     pub(super) fn expire(&mut self, session: SessionId, generation: Generation) -> Result<Effect, Refusal> {

@@ -5,10 +5,7 @@
 
 use std::borrow::Cow;
 
-use chat_features::{Feature, FeatureLevel};
-use chat_state::command::{Command, DirectoryCommand, DisconnectAction, QuitCause};
-
-use crate::types::Identity;
+use chat_state::command::QuitCause;
 
 /// A WebSocket close code (RFC 6455 section 7.4). It tells a client whether and when to reconnect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,29 +189,6 @@ pub(crate) fn quit_reason(message: Option<&str>) -> String {
 /// Returns the quit reason of a user whom the server operator `by` has disconnected.
 pub(crate) fn kill_reason(by: &str, comment: &str) -> String {
     format!("Killed ({by} ({comment}))")
-}
-
-/// Returns the command that ends a session's connection, for a directory shard at `level`.
-pub(crate) fn disconnect_command(
-    level: FeatureLevel,
-    identity: Identity,
-    action: DisconnectAction,
-    cause: QuitCause,
-    reason: String,
-) -> Command {
-    let Identity { session, generation, .. } = identity;
-    Command::Directory(match action {
-        _ if level.supports(Feature::QuitCauses) => {
-            DirectoryCommand::Disconnect { session, generation, action, cause, reason }
-        }
-        DisconnectAction::Close => DirectoryCommand::Close { session, generation, reason },
-        DisconnectAction::DetachForRelocation if level.supports(Feature::SessionRelocation) => {
-            DirectoryCommand::DetachForRelocation { session, generation, reason }
-        }
-        DisconnectAction::Detach | DisconnectAction::DetachForRelocation => {
-            DirectoryCommand::Detach { session, generation, reason }
-        }
-    })
 }
 
 #[cfg(test)]

@@ -3,14 +3,14 @@
 use std::mem;
 
 use chat_state::{
-    command::{DisconnectAction, QuitCause},
+    command::{Command, DisconnectAction, QuitCause},
     ids::{SessionId, ShardId},
 };
 
 use crate::{
     clients::Clients,
-    close::{CloseReason, disconnect_command},
-    connection::{Phase, pending_commands::PendingKind, resume_status::SessionStart},
+    close::CloseReason,
+    connection::{pending_commands::PendingKind, resume_status::SessionStart},
     room::RoomView,
     types::{ConnectionId, Identity},
 };
@@ -31,31 +31,16 @@ impl Clients {
                 // its nick.
                 self.request_disconnect(room, identity, DisconnectAction::Close, cause, reason);
             } else if !quitting {
+                // The limits on detached sessions do not apply if the server told the client to reconnect, or if
+                // the session was already detached and its client disconnected partway through resuming it.
                 let must_keep = connection.resume.is_asked_to_reconnect
                     || connection.resume.session_start == SessionStart::Resumed;
-                self.request_detach(room, identity, cause, reason, must_keep);
+                let action =
+                    if must_keep { DisconnectAction::DetachForRelocation } else { DisconnectAction::Detach };
+                self.request_disconnect(room, identity, action, cause, reason);
             }
         }
-        self.connections.get_mut(id).phase = Phase::Closed;
-    }
-
-    /// Submits a command to the log that marks a session as disconnected (detached).
-    ///
-    /// If `must_keep` is set, the session is exempt from the limits on detached sessions. It is set in two
-    /// cases:
-    ///
-    /// - The server told the client to reconnect.
-    /// - The session was already detached, and its client disconnected partway through resuming it.
-    pub(crate) fn request_detach(
-        &mut self,
-        room: &RoomView,
-        identity: Identity,
-        cause: QuitCause,
-        reason: &str,
-        must_keep: bool,
-    ) {
-        let action = if must_keep { DisconnectAction::DetachForRelocation } else { DisconnectAction::Detach };
-        self.request_disconnect(room, identity, action, cause, reason);
+        self.connections.get_mut(id).mark_closed();
     }
 
     /// Submits a command to the log that detaches or closes a session.
@@ -67,9 +52,10 @@ impl Clients {
         cause: QuitCause,
         reason: &str,
     ) {
-        let level = room.replicas.directory().level();
-        let command = disconnect_command(level, identity, action, cause, reason.to_owned());
-        self.proposals.push(room, ShardId::DIRECTORY, None, command);
+        let encoder = room.replicas.directory().encoder();
+        let command =
+            encoder.disconnect(identity.session, identity.generation, action, cause, reason.to_owned());
+        self.proposals.push(room, ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
     fn is_quitting(&self, id: ConnectionId) -> bool {
@@ -104,10 +90,15 @@ impl Clients {
         reason: &CloseReason,
     ) {
         for session in sessions {
-            if let Some(id) = self.connections.of_session(*session) {
-                self.unbind(room, id);
-                self.finish_closing(room, id, reason.clone());
-            }
+            self.close_connection_of(room, *session, reason.clone());
+        }
+    }
+
+    /// Closes this worker's connection, if any, for a session that has ended or moved to another connection.
+    pub(crate) fn close_connection_of(&mut self, room: &RoomView, session: SessionId, reason: CloseReason) {
+        if let Some(id) = self.connections.of_session(session) {
+            self.unbind(room, id);
+            self.finish_closing(room, id, reason);
         }
     }
 
@@ -154,7 +145,7 @@ impl Clients {
     /// detached or closed.
     pub(crate) fn finish_closing(&mut self, room: &RoomView, id: ConnectionId, reason: CloseReason) {
         let connection = self.connections.get_mut(id);
-        connection.phase = Phase::Closed;
+        connection.mark_closed();
         connection.output.cancel_history_replies();
         self.for_connection(room, id).reply(|_, out| {
             out.extend_from_slice(format!("ERROR :Closing link: {}\r\n", reason.text()).as_bytes());

@@ -8,7 +8,7 @@ use chat_state::{
 
 use crate::{
     clients::context::CommandContext,
-    close::{disconnect_command, quit_reason},
+    close::quit_reason,
     commands::profiles::suggest_nick,
     connection::{pending_commands::PendingKind, resume_status::TokenConfirmation},
     service::Service,
@@ -31,10 +31,11 @@ pub(crate) fn handle_nick(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 pub(crate) fn handle_quit(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let limit = usize::from(cx.room.replicas.directory().settings().limits.kick_length);
     let reason = quit_reason(line.params.non_empty(0).map(|text| name::truncate(text, limit)));
-    let level = cx.room.replicas.directory().level();
+    let Identity { session, generation, .. } = cx.identity;
+    let encoder = cx.room.replicas.directory().encoder();
     let command =
-        disconnect_command(level, cx.identity, DisconnectAction::Close, QuitCause::Deliberate, reason);
-    cx.propose(ShardId::DIRECTORY, command, PendingKind::Quit);
+        encoder.disconnect(session, generation, DisconnectAction::Close, QuitCause::Deliberate, reason);
+    cx.propose(ShardId::DIRECTORY, Command::Directory(command), PendingKind::Quit);
 }
 
 /// Handles a PONG.

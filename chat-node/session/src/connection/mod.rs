@@ -9,6 +9,7 @@ pub(crate) mod multiline;
 mod output;
 pub(crate) mod output_buffer;
 pub(crate) mod pending_commands;
+mod phase;
 pub(crate) mod registration;
 pub(crate) mod resume_status;
 pub(crate) mod sign_in;
@@ -18,11 +19,10 @@ pub(crate) mod table;
 use std::{net::IpAddr, sync::Arc};
 
 use chat_protocol::Capability;
-use chat_state::{command::MessageKind, ids::Position};
+use chat_state::{command::MessageKind, replay::MemberLists};
 use contract::config::ConnectionLimits;
 
-use chat_state::replay::MemberLists;
-
+pub(crate) use self::phase::{CatchUp, Phase};
 use crate::{
     connection::{
         capabilities::NegotiatedCapabilities,
@@ -31,51 +31,13 @@ use crate::{
         keepalive::Keepalive,
         output::Output,
         pending_commands::{Pending, PendingKind, RunningCommands},
-        registration::{Registration, ResumeCursor},
+        registration::Registration,
         resume_status::ResumeStatus,
         sign_in::{CheckPurpose, CredentialCheck, SignInProgress},
     },
     rate_limits::commands::CommandLimit,
-    token::Token,
     types::{ClientInfo, Framing, Identity, Now},
 };
-
-/// The stage of a connection's lifecycle, from registration to close.
-pub(crate) enum Phase {
-    Registering(Registration),
-    /// Registration is complete, and the request to open a session is waiting to be committed.
-    Opening {
-        registration: Registration,
-        request: u64,
-        token: Option<Token>,
-    },
-    /// The client has asked to resume a session. The proposal that moves the session to this connection is
-    /// waiting to be committed.
-    Attaching {
-        registration: Registration,
-        request: u64,
-        token: Token,
-        seen: Vec<ResumeCursor>,
-    },
-    /// The client has resumed its session on this node. The worker has yet to apply some events that the
-    /// client already received from other nodes.
-    CatchingUp {
-        identity: Identity,
-        token: Token,
-        seen: Vec<ResumeCursor>,
-        since: Now,
-        /// Position of the directory shard (which stores sessions) when the session was resumed.
-        ///
-        /// An entry that this node proposes after this position follows all events that the client has seen.
-        /// Once such an entry is applied, the worker has caught up.
-        attached_at: Position,
-        /// Whether the client never acknowledged its previous resume, and so may have missed some of the
-        /// lines replayed then.
-        is_previous_resume_unconfirmed: bool,
-    },
-    Ready(Identity),
-    Closed,
-}
 
 pub(crate) struct Connection {
     pub(crate) client_info: ClientInfo,
@@ -88,7 +50,7 @@ pub(crate) struct Connection {
     /// Dropped with the connection, which tells other threads that its jobs are no longer needed.
     liveness: Arc<()>,
 
-    pub(crate) phase: Phase,
+    phase: Phase,
     pub(crate) capabilities: NegotiatedCapabilities,
     pub(crate) input: Input,
     pub(crate) output: Output,
@@ -153,7 +115,7 @@ impl Connection {
     /// Returns the connection's user and session, even if a resumed connection is still catching up.
     pub(crate) fn attached_identity(&self) -> Option<Identity> {
         match &self.phase {
-            Phase::Ready(identity) | Phase::CatchingUp { identity, .. } => Some(*identity),
+            Phase::Ready(identity) | Phase::CatchingUp(CatchUp { identity, .. }) => Some(*identity),
             _ => None,
         }
     }
@@ -214,7 +176,7 @@ impl Connection {
             Phase::Registering(registration)
             | Phase::Opening { registration, .. }
             | Phase::Attaching { registration, .. } => registration.nick.as_deref(),
-            Phase::CatchingUp { .. } | Phase::Ready(_) | Phase::Closed => None,
+            Phase::CatchingUp(_) | Phase::Ready(_) | Phase::Closed => None,
         }
     }
 

@@ -16,7 +16,7 @@ pub(crate) struct ResumeCursor {
 }
 
 /// The registration data that the client has sent so far.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Registration {
     pub(crate) since_ms: u64,
     /// Whether the client was asked to pick another nick. This extends the registration timeout, since it may
@@ -43,18 +43,6 @@ pub(crate) struct Resume {
 
 impl Registration {
     pub(crate) fn new(now: Now) -> Self {
-        Self {
-            since_ms: now.monotonic_ms,
-            is_choosing_nick: false,
-            nick: None,
-            username: None,
-            real_name: String::new(),
-            is_negotiating_caps: false,
-            resume: None,
-            pass: None,
-            away: None,
-            guest_sign_in: None,
-            signed_in: None,
-        }
+        Self { since_ms: now.monotonic_ms, ..Self::default() }
     }
 }

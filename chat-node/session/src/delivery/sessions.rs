@@ -20,13 +20,6 @@ pub(crate) fn send_inherited_preferences(room: &RoomView, clients: &mut Clients,
     }
 }
 
-/// Handles the end of a session by closing its connection, if the connection is on this worker.
-pub(crate) fn on_session_closed(room: &RoomView, clients: &mut Clients, session: SessionId, reason: &str) {
-    let Some(id) = clients.connections.of_session(session) else { return };
-    clients.unbind(room, id);
-    clients.finish_closing(room, id, CloseReason::Ended(reason.to_owned()));
-}
-
 /// Delivers the messages that an account received while offline to all of its clients, once its owner has
 /// connected.
 ///
@@ -69,7 +62,6 @@ pub(crate) fn close_superseded_connection(
         .attached_identity()
         .is_none_or(|identity| identity.generation < generation);
     if older {
-        clients.unbind(room, id);
-        clients.finish_closing(room, id, CloseReason::ResumedElsewhere);
+        clients.close_connection_of(room, session, CloseReason::ResumedElsewhere);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chat_protocol::{Capability, LineWriter, numeric};
 use chat_state::{
-    command::{Command, DirectoryCommand, ProviderCommand},
+    command::{Command, DirectoryCommand},
     entry::Proposal,
     event::EventKind,
     ids::UserId,
@@ -73,10 +73,8 @@ impl Delivery {
                 confirm_user_modes(room, clients, requester, proposal);
             }
             EventKind::ServerOperatorChanged { user, is_operator } => {
-                if let Command::Directory(DirectoryCommand::Provider(
-                    ProviderCommand::RevokeServerOperator { .. },
-                )) = proposal.command
-                {
+                let is_revoked = proposal.origin.is_none();
+                if is_revoked {
                     for id in clients.connections.of_user(*user).to_vec() {
                         send_user_modes(
                             &mut clients.reply_to(room, ReplyTarget::for_recipient(id, None)),

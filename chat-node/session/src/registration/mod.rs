@@ -114,7 +114,7 @@ impl Registrations {
         sign_ins: &mut SignIns,
         id: ConnectionId,
     ) {
-        let Phase::Registering(registration) = &clients.connections.get(id).phase else { return };
+        let Phase::Registering(registration) = clients.connections.get(id).phase() else { return };
         if registration.is_negotiating_caps || clients.connections.get(id).sign_in.credential_check.is_some()
         {
             return;

@@ -3,7 +3,7 @@
 use chat_features::Feature;
 use chat_protocol::{Capability, numeric};
 use chat_state::{
-    command::{Command, DirectoryCommand, DisconnectAction, HostKey, MemoryShortage, OpenSession, QuitCause},
+    command::{Command, DisconnectAction, HostKey, MemoryShortage, OpenSession, QuitCause},
     directory::BACKGROUND_AWAY_MESSAGE,
     ids::ShardId,
     outcome::Refusal,
@@ -47,12 +47,11 @@ impl Registrations {
         if reject_if_read_only(room, clients, id, is_operator) {
             return;
         }
-        let registration = take_registration(clients, id);
-        // Cloned, because the sign-in stays valid if the nick is rejected.
-        let signed_in = registration.signed_in.clone();
-        let is_anonymous = signed_in.is_none() && registration.guest_sign_in.is_none();
+        // Cloned, because the registration continues if the nick is rejected.
+        let Registration { nick, username, real_name, signed_in, guest_sign_in, .. } =
+            clients.connections.get_mut(id).registration().clone();
+        let is_anonymous = signed_in.is_none() && guest_sign_in.is_none();
         if is_anonymous && room.config.account_required {
-            clients.connections.get_mut(id).phase = Phase::Registering(registration);
             let reason = if room.config.guest_account.is_some() {
                 CloseReason::PasswordRequired
             } else {
@@ -68,23 +67,17 @@ impl Registrations {
         let client_info = &clients.connections.get(id).client_info;
         let open = OpenSession {
             request,
-            nick: registration.nick.clone().expect("registration is complete"),
-            username: registration.username.clone().expect("registration is complete"),
+            nick: nick.expect("registration is complete"),
+            username: username.expect("registration is complete"),
             host: client_info.host.clone(),
-            real_name: registration.real_name.clone(),
+            real_name,
             secure: client_info.secure,
             token: token.as_ref().map(Token::hash),
             shards: room.config.shards,
         };
         self.opening.insert(request, id);
-        clients.connections.get_mut(id).phase = Phase::Opening { registration, request, token };
-        let open = Box::new(open);
-        let host_key = host_key(room, clients);
-        let command = if signed_in.is_some() || host_key.is_some() {
-            DirectoryCommand::OpenWithIdentity { signed_in, host_key, open }
-        } else {
-            DirectoryCommand::Open(open)
-        };
+        clients.connections.get_mut(id).start_opening(request, token);
+        let command = room.replicas.directory().encoder().open(open, signed_in, host_key(room, clients));
         clients.proposals.push(room, ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
@@ -98,7 +91,7 @@ impl Registrations {
         request: u64,
     ) -> Option<ConnectionId> {
         let id = self.opening.remove(&request)?;
-        match &clients.connections.find(id)?.phase {
+        match clients.connections.find(id)?.phase() {
             Phase::Opening { request: own, .. } | Phase::Attaching { request: own, .. }
                 if *own == request =>
             {
@@ -129,31 +122,28 @@ impl Registrations {
             );
             return None;
         };
-        let phase = std::mem::replace(&mut clients.connections.get_mut(id).phase, Phase::Ready(identity));
+        let (registration, token) = clients.connections.get_mut(id).finish_opening(identity);
         clients.connections.bind(id, identity);
         let connection = clients.connections.get_mut(id);
         connection.rate_limit.grant_join_burst();
         connection.resume.session_start = SessionStart::Opened;
         self.opened.push(id);
         send_welcome(&mut clients.for_connection(room, id));
-        if let Phase::Opening { token, registration, .. } = phase {
-            if let Some(token) = token {
-                send_resume_token(room, clients, id, &token);
-            }
-            if let Some(signed_in) = registration.signed_in.or(registration.guest_sign_in) {
-                issue_token_after_sign_in(&mut clients.for_connection(room, id), &signed_in);
-            }
-            if registration.away.as_deref() == Some(BACKGROUND_AWAY_MESSAGE) {
-                set_away_quietly(
-                    &mut clients.for_connection(room, id).with_identity(identity),
-                    Some(BACKGROUND_AWAY_MESSAGE),
-                );
-            } else if let Some(text) = registration.away {
-                clients.connections.get_mut(id).input.push_front(format!("AWAY :{text}").into_bytes().into());
-            } else if room.replicas.directory().user(identity.user).is_some_and(|found| found.away.is_some())
-            {
-                set_away_quietly(&mut clients.for_connection(room, id).with_identity(identity), None);
-            }
+        if let Some(token) = token {
+            send_resume_token(room, clients, id, &token);
+        }
+        if let Some(signed_in) = registration.signed_in.or(registration.guest_sign_in) {
+            issue_token_after_sign_in(&mut clients.for_connection(room, id), &signed_in);
+        }
+        if registration.away.as_deref() == Some(BACKGROUND_AWAY_MESSAGE) {
+            set_away_quietly(
+                &mut clients.for_connection(room, id).with_identity(identity),
+                Some(BACKGROUND_AWAY_MESSAGE),
+            );
+        } else if let Some(text) = registration.away {
+            clients.connections.get_mut(id).input.push_front(format!("AWAY :{text}").into_bytes().into());
+        } else if room.replicas.directory().user(identity.user).is_some_and(|found| found.away.is_some()) {
+            set_away_quietly(&mut clients.for_connection(room, id).with_identity(identity), None);
         }
         clients.schedule(id);
         Some(id)
@@ -189,16 +179,13 @@ impl Registrations {
         let Some(id) = self.take_waiting_connection(clients, request) else { return };
         let now = room.now;
         let connection = clients.connections.get_mut(id);
-        let Phase::Opening { mut registration, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
-        else {
-            return;
-        };
+        connection.return_to_registration();
+        let registration = connection.registration();
         let nick = registration.nick.take().unwrap_or_default();
         if !registration.is_choosing_nick {
             registration.since_ms = now.monotonic_ms;
             registration.is_choosing_nick = true;
         }
-        connection.phase = Phase::Registering(registration);
         if room.replicas.directory().account(&nick).is_some() {
             connection.sign_in.rejected_nick.get_or_insert_with(|| nick.as_str().into());
         }
@@ -235,7 +222,7 @@ impl Registrations {
     pub(crate) fn cancel_session_request(&mut self, clients: &mut Clients, id: ConnectionId) {
         planted_bug!(DisconnectedClientsServed => return);
         let (Phase::Opening { request, .. } | Phase::Attaching { request, .. }) =
-            clients.connections.get(id).phase
+            *clients.connections.get(id).phase()
         else {
             return;
         };
@@ -243,13 +230,6 @@ impl Registrations {
             self.opening.remove(&request);
             clients.counters.left_before_session += 1;
         }
-    }
-}
-
-pub(super) fn take_registration(clients: &mut Clients, id: ConnectionId) -> Registration {
-    match std::mem::replace(&mut clients.connections.get_mut(id).phase, Phase::Closed) {
-        Phase::Registering(registration) => registration,
-        _ => unreachable!("only a registering connection asks to be opened"),
     }
 }
 

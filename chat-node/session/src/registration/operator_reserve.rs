@@ -22,7 +22,7 @@ pub(super) fn has_signed_in_to_operator_account(
     clients: &Clients,
     id: ConnectionId,
 ) -> bool {
-    let Phase::Registering(registration) = &clients.connections.get(id).phase else { return false };
+    let Phase::Registering(registration) = clients.connections.get(id).phase() else { return false };
     match &registration.signed_in {
         None => false,
         // The claims of a new token are stored only when the session is opened.
@@ -42,7 +42,7 @@ pub(crate) fn must_leave_operator_reserve(room: &RoomView, clients: &Clients, id
     if !connection.is_in_operator_reserve {
         return false;
     }
-    match &connection.phase {
+    match connection.phase() {
         Phase::Registering(_) => {
             room.now.monotonic_ms >= connection.connected_ms + OPERATOR_RESERVE_TIMEOUT_MS
         }

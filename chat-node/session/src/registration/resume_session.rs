@@ -9,10 +9,9 @@ use contract::status::OUT_OF_MEMORY_REASON;
 use crate::{
     clients::Clients,
     close::CloseReason,
-    connection::{Phase, registration::Resume},
+    connection::registration::Resume,
     registration::{
         Registrations,
-        open_session::take_registration,
         operator_reserve::{has_signed_in_to_operator_account, reject_for_lack_of_capacity},
     },
     room::{RoomView, backpressure::MemoryPressure},
@@ -40,7 +39,6 @@ impl Registrations {
             defer_resume(room, clients, id, reason);
             return;
         }
-        let registration = take_registration(clients, id);
         let request = self.next_open_request_id(room);
         let token = Token::new(clients.random());
         let attach = AttachSession {
@@ -50,7 +48,7 @@ impl Registrations {
             secure: clients.connections.get(id).client_info.secure,
         };
         self.opening.insert(request, id);
-        clients.connections.get_mut(id).phase = Phase::Attaching { registration, request, token, seen };
+        clients.connections.get_mut(id).start_attaching(request, token, seen);
         if known.is_some_and(|(user, session)| !room.is_session_allowed(user, session)) {
             return self.on_resume_rejected(room, clients, request);
         }
@@ -66,12 +64,7 @@ impl Registrations {
     /// same connection.
     pub(crate) fn on_resume_rejected(&mut self, room: &RoomView, clients: &mut Clients, request: u64) {
         let Some(id) = self.take_waiting_connection(clients, request) else { return };
-        let connection = clients.connections.get_mut(id);
-        let Phase::Attaching { registration, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
-        else {
-            return;
-        };
-        connection.phase = Phase::Registering(registration);
+        clients.connections.get_mut(id).return_to_registration();
         let text = "This session no longer exists: register with NICK and USER";
         clients.for_connection(room, id).fail("RESUME", "INVALID_TOKEN", &[], text);
         clients.schedule(id);

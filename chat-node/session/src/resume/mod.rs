@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use chat_protocol::{Capability, LineWriter};
 use chat_state::{
-    command::{Command, DirectoryCommand, QuitCause},
+    command::{Command, DirectoryCommand, DisconnectAction, QuitCause},
     directory::Directory,
     ids::ShardId,
     nick_history::NickHistory,
@@ -24,7 +24,7 @@ use crate::{
         read_marker::send_missed_read_markers, session::send_ping,
     },
     connection::{
-        Phase,
+        CatchUp, Phase,
         resume_status::{SessionStart, TokenConfirmation},
     },
     delivery::{archives::announce_missed_reopenings, erasures::announce_missed_erasures},
@@ -99,15 +99,11 @@ impl Resumes {
         let PreAttachState { is_unconfirmed: is_previous_resume_unconfirmed, is_detached } =
             self.before_attach;
         let (since, attached_at) = (room.now, room.replicas.directory().position());
+        if let Phase::Attaching { seen, .. } = clients.connections.get(id).phase() {
+            self.propose_noops(room, &mut clients.proposals, seen, attached_at);
+        }
         let connection = clients.connections.get_mut(id);
-        let Phase::Attaching { token, seen, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
-        else {
-            return;
-        };
-        self.propose_noops(room, &mut clients.proposals, &seen, attached_at);
-        let connection = clients.connections.get_mut(id);
-        connection.phase =
-            Phase::CatchingUp { identity, token, seen, since, attached_at, is_previous_resume_unconfirmed };
+        connection.start_catching_up(identity, since, attached_at, is_previous_resume_unconfirmed);
         if is_detached {
             connection.resume.session_start = SessionStart::Resumed;
         }
@@ -127,7 +123,8 @@ impl Resumes {
             }
             let Some(id) = self.catching_up.pop_front() else { break };
             let Some(connection) = clients.connections.find(id) else { continue };
-            let Phase::CatchingUp { identity, seen, since, attached_at, .. } = &connection.phase else {
+            let Phase::CatchingUp(CatchUp { identity, seen, since, attached_at, .. }) = connection.phase()
+            else {
                 continue;
             };
             let (identity, since) = (*identity, *since);
@@ -161,8 +158,13 @@ impl Resumes {
     /// Marks a resumed session as disconnected again, because its new connection closed before the resume was
     /// committed.
     fn detach_abandoned_resume(&self, room: &RoomView, clients: &mut Clients, identity: Identity) {
-        let was_detached = self.before_attach.is_detached;
-        clients.request_detach(room, identity, QuitCause::ConnectionLost, "Connection closed", was_detached);
+        // A session that was detached before is exempt from the limits on detached sessions.
+        let action = if self.before_attach.is_detached {
+            DisconnectAction::DetachForRelocation
+        } else {
+            DisconnectAction::Detach
+        };
+        clients.request_disconnect(room, identity, action, QuitCause::ConnectionLost, "Connection closed");
     }
 }
 
@@ -177,10 +179,8 @@ struct PreAttachState {
 }
 
 fn replay_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, identity: Identity) {
-    let phase = std::mem::replace(&mut clients.connections.get_mut(id).phase, Phase::Ready(identity));
-    let Phase::CatchingUp { token, seen, is_previous_resume_unconfirmed, .. } = phase else {
-        return;
-    };
+    let CatchUp { token, seen, is_previous_resume_unconfirmed, .. } =
+        clients.connections.get_mut(id).finish_catching_up(identity);
     clients.connections.bind(id, identity);
     if clients.connections.get(id).input.has_ended() {
         // The client has disconnected. Its remaining commands still run, but it needs no replay.

@@ -4,7 +4,10 @@
 
 use chat_features::Feature;
 use chat_protocol::{Capability, Line, LineWriter, numeric};
-use chat_state::command::{DirectoryCommand, SignInProof, SignedIn};
+use chat_state::{
+    command::{DirectoryCommand, SignInProof, SignedIn},
+    directory::{Proof, SignIn},
+};
 
 use crate::{
     clients::context::CommandContext,
@@ -70,10 +73,10 @@ fn may_sign_out(cx: &mut CommandContext<'_>, feature: Feature) -> bool {
 /// forever.
 pub(crate) fn issue_token_after_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in: &SignedIn) {
     let account = cx.room.replicas.directory().account(&signed_in.account);
-    let earns_token = match signed_in.proof {
-        SignInProof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
-        SignInProof::Identity(_) | SignInProof::Attested(_) | SignInProof::AttestedWithProfile(..) => true,
-        SignInProof::Device(_) => false,
+    let earns_token = match SignIn::from(signed_in).proof {
+        Proof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
+        Proof::Provider { .. } => true,
+        Proof::Device(_) => false,
     };
     if earns_token {
         issue_device_token(cx, &signed_in.account);

@@ -1,10 +1,8 @@
 //! SASL OAUTHBEARER (RFC 7628): sign-in with a token from an identity provider.
 
-use chat_features::Feature;
 use chat_state::{
     command::{
-        AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, ProviderProfile, SignInProof,
-        SignedIn,
+        AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, ProviderProfile, SignedIn,
     },
     directory::AccountKind,
     ids::ShardId,
@@ -122,22 +120,14 @@ fn resolve_provider_account<Who>(
     if Service::from_target(&account).is_some() {
         return Err(format!("{account} cannot be the name of an account"));
     }
-    let attested = Box::new(AttestedUser { identity, aliases: identities.clone(), name_source, attestation });
-    let proof = if directory.level().supports(Feature::Profiles) {
-        let username = wanted.as_ref().ok().filter(|(_, source)| *source != NameSource::Link);
-        let username = username.map(|(text, _)| Username::new(text, cx.room.max_nick_bytes()));
-        let profile = ProviderProfile {
-            username: username
-                .filter(|username| is_new || username.gives_name(&account))
-                .map(|name| name.hash()),
-            display_name: person.display_name.as_deref().and_then(shortened_display_name),
-        };
-        SignInProof::AttestedWithProfile(attested, Box::new(profile))
-    } else if is_recorded {
-        SignInProof::Attested(attested)
-    } else {
-        SignInProof::Identity(identity)
+    let attested = AttestedUser { identity, aliases: identities.clone(), name_source, attestation };
+    let username = wanted.as_ref().ok().filter(|(_, source)| *source != NameSource::Link);
+    let username = username.map(|(text, _)| Username::new(text, cx.room.max_nick_bytes()));
+    let profile = ProviderProfile {
+        username: username.filter(|username| is_new || username.gives_name(&account)).map(|name| name.hash()),
+        display_name: person.display_name.as_deref().and_then(shortened_display_name),
     };
+    let proof = directory.encoder().provider_proof(attested, profile);
     Ok(SignedIn { account, proof })
 }
 

@@ -2,15 +2,14 @@
 
 use chat_protocol::{LineWriter, numeric};
 use chat_state::{
-    command::{DirectoryCommand, ProviderCommand, SignInProof, SignedIn},
-    directory::{Account, AccountKind},
+    command::{DirectoryCommand, SignInProof, SignedIn},
+    directory::Account,
 };
 
 use crate::{
     clients::context::CommandContext,
     close::CloseReason,
     connection::{
-        Phase,
         pending_commands::PendingKind,
         sign_in::{AuthMethod, CheckPurpose},
     },
@@ -37,7 +36,7 @@ pub(crate) fn password_sign_in(account: &Account) -> SignedIn {
 pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in: SignedIn, via: AuthMethod) {
     // Users who shared an account would also share its direct messages.
     if cx.room.is_guest_account(&signed_in.account) {
-        if let Phase::Registering(_) = cx.connection().phase {
+        if cx.connection().is_registering() {
             admit_as_guest(cx, signed_in.clone());
             return reply_signed_in(cx, &signed_in.account, &via);
         }
@@ -49,9 +48,9 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
     if !has_token && account.is_some_and(|account| !cx.room.may_sign_in_without_token(account)) {
         return reject_password(cx, &CheckPurpose::SignIn(via), CloseReason::ProviderRequired);
     }
-    if let Phase::Registering(registration) = &mut cx.connection_mut().phase {
+    if cx.connection().is_registering() {
         let account = signed_in.account.clone();
-        registration.signed_in = Some(signed_in);
+        cx.connection_mut().registration().signed_in = Some(signed_in);
         return reply_signed_in(cx, &account, &via);
     }
     // The first sign-in with an identity provider creates the account.
@@ -131,13 +130,12 @@ fn reply_not_signed_in<Who>(cx: &mut CommandContext<'_, Who>, purpose: &CheckPur
 ///
 /// The caller must have verified that the client owns `account`, and that the account is authorized.
 pub(crate) fn become_server_operator<Who>(cx: &mut CommandContext<'_, Who>, account: &str) {
-    let kind = cx.room.replicas.directory().account(account).map(|account| account.kind);
-    let command = if kind == Some(AccountKind::Identified) && cx.room.supports_attestations() {
-        DirectoryCommand::Provider(ProviderCommand::GrantServerOperator { account: account.to_owned() })
-    } else {
-        DirectoryCommand::SetServerOperator { is_operator: true }
-    };
-    cx.propose_account_command(command, PendingKind::ServerOperator);
+    let directory = cx.room.replicas.directory();
+    let Some(account) = directory.account(account) else { return };
+    cx.propose_account_command(
+        directory.encoder().become_server_operator(account),
+        PendingKind::ServerOperator,
+    );
 }
 
 pub(super) fn admit_as_guest<Who>(cx: &mut CommandContext<'_, Who>, guests: SignedIn) {

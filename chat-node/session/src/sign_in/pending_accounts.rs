@@ -13,7 +13,6 @@ use crate::{
     },
     close::CloseReason,
     connection::{
-        Phase,
         pending_commands::ReplyTarget,
         sign_in::{AuthMethod, CheckPurpose},
     },
@@ -93,7 +92,8 @@ impl SignIns {
     ) -> Option<ConnectionId> {
         let DelayedSignIn { connection: id, check_id, retry, .. } = delayed;
         let check = take_credential_check(clients, id, check_id)?;
-        if let Phase::Registering(registration) = &mut clients.connections.get_mut(id).phase {
+        if clients.connections.get(id).is_registering() {
+            let registration = clients.connections.get_mut(id).registration();
             // The wait must not count against the registration timeout.
             registration.since_ms = room.now.monotonic_ms;
         }

@@ -20,10 +20,7 @@ use crate::{
         channels::{announce_configured_topics, on_registration_changed},
         erasures::announce_erasure,
         preferences::{broadcast_read_marker, confirm_push_command, notify_preference_change},
-        sessions::{
-            close_superseded_connection, deliver_offline_messages, on_session_closed,
-            send_inherited_preferences,
-        },
+        sessions::{close_superseded_connection, deliver_offline_messages, send_inherited_preferences},
     },
     lines::Body,
     registration::open_session::is_own_open_request,
@@ -205,12 +202,14 @@ impl Worker {
                     send_inherited_preferences(&self.room, &mut self.clients, *user);
                 }
 
-                for session in sessions {
-                    on_session_closed(&self.room, &mut self.clients, *session, reason);
-                }
+                self.clients.close_signed_out_sessions(
+                    &self.room,
+                    sessions,
+                    &CloseReason::Ended(reason.clone()),
+                );
             }
             EventKind::SessionClosed { session, .. } => {
-                on_session_closed(&self.room, &mut self.clients, *session, "Quit");
+                self.clients.close_connection_of(&self.room, *session, CloseReason::Ended("Quit".to_owned()));
             }
             EventKind::NickReleased { user, prefix, reason, .. } => {
                 let watchers = self.clients.connections.take_quit_watchers(*user);

@@ -120,8 +120,8 @@ impl Worker {
     fn run_line(&mut self, id: ConnectionId, bytes: &[u8]) -> LineOutcome {
         let connection = self.clients.connections.get_mut(id);
         if matches!(
-            connection.phase,
-            Phase::Opening { .. } | Phase::Attaching { .. } | Phase::CatchingUp { .. }
+            connection.phase(),
+            Phase::Opening { .. } | Phase::Attaching { .. } | Phase::CatchingUp(_)
         ) {
             return LineOutcome::Wait;
         }

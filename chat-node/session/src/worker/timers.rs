@@ -75,7 +75,7 @@ impl Worker {
     }
 
     fn tick_connection(&mut self, id: ConnectionId, now: Now) {
-        if let Phase::Ready(identity) = self.clients.connections.get(id).phase
+        if let Phase::Ready(identity) = self.clients.connections.get(id).phase()
             && !self.room.is_session_allowed(identity.user, identity.session)
         {
             return self.clients.close(&self.room, id, CloseReason::SignInExpired);
@@ -93,7 +93,7 @@ impl Worker {
         let connection = self.clients.connections.get_mut(id);
         let has_elapsed =
             |since: u64, allowed: Span| now.monotonic_ms.saturating_sub(since) >= allowed.as_millis();
-        let timeout = match &connection.phase {
+        let timeout = match connection.phase() {
             // Do not time out while the client is waiting for this chat node or the identity provider.
             Phase::Registering(_) if connection.sign_in.credential_check.is_some() => None,
             Phase::Registering(registration) => {

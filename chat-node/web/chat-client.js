@@ -14,7 +14,7 @@ import { directName, pendingAccountName } from './accounts/direct-names.js';
 import { erasedTarget } from './history/erasure.js';
 import { HistoryLoader } from './history/history-loader.js';
 import { fold, isChannel, parseSource } from './irc.js';
-import { isNickDerivation } from './handshake.js';
+import { Invitations } from './people/invitations.js';
 import { LabeledRequests } from './labeled-requests.js';
 import { LazyLoader } from './history/lazy-loader.js';
 import { namesText } from './line-reducers.js';
@@ -26,6 +26,7 @@ import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js'
 import { OpenTopics } from './channels/open-topics.js';
 import { MULTILINE, readLimits } from './messages/multiline.js';
 import { ownMessageId } from './outbox.js';
+import { PeopleResolver } from './people/resolver.js';
 import { PreferenceKeeper } from './settings/preferences.js';
 import { ProfileLoader } from './accounts/profile-loader.js';
 import { MANAGED_PASSWORD_HINT, hasManagedAccount } from './accounts/profiles.js';
@@ -97,7 +98,7 @@ export class ChatClient {
    * `environment` has what `Connection` needs except `emit`, and these callbacks: `stateChanged()`,
    * after every change of `state`; `showLogin({ field, text, account })`, with the form field and text of an
    * error or empty strings, and the account if its sign-in has ended;
-   * and `showChannels()`, `showSettings()`, `showSearch(query)`,
+   * and `showChannels()`, `showSettings()`, `showSearch(query)`, `pickPerson(question)`,
    * `showAccountForm(form)` and `offerTemporary(channel, reason)`, to open these dialogs.
    */
   constructor(environment, store) {
@@ -144,6 +145,8 @@ export class ChatClient {
     this.#counts = new CountRequests(session, this.#lazyLoader);
     this.messages = new MessageActions(session, this.#sender, redactions);
     this.preferences = new PreferenceKeeper(session);
+    this.people = new PeopleResolver(session, environment.pickPerson);
+    this.invitations = new Invitations(session, this.people);
     this.search = new MessageSearch(session);
     this.links = new LinkOpener(session, this);
     this.transcripts = new TranscriptLoader(session);
@@ -211,6 +214,7 @@ export class ChatClient {
     this.#store.clear();
     this.#sender.restore();
     this.#requests.clear();
+    this.people.clear();
     this.state = { ...initialState(), visible: this.state.visible };
     this.#savedConversations = '';
     this.#hasBeenOnline = false;
@@ -325,11 +329,6 @@ export class ChatClient {
     return true;
   }
 
-  /** Invites somebody to the open channel. `answer` gets the refusal, or null. */
-  invite(nick, answer) {
-    this.#ask({ command: 'INVITE', params: [nick, this.state.buffers.get(this.state.active).name] }, answer);
-  }
-
   /** Changes a mode of the open channel. `answer` gets the refusal, or null. */
   changeMode(change, answer) {
     this.#ask({ command: 'MODE', params: [this.state.buffers.get(this.state.active).name, change] }, answer);
@@ -402,8 +401,13 @@ export class ChatClient {
           return this.#sendCommand({ command: 'PRIVMSG', params: [target, text] }, this.state.active);
         this.history.leaveExcerpt();
         this.typing.noteSent();
-        return this.#sender.send({ target, kind, text, ...(isReply && { about }) });
+        const isSent = this.#sender.send({ target, kind, text, ...(isReply && { about }) });
+        if (isSent) this.invitations.noteSent({ target, text });
+        return isSent;
       }
+      case 'invite':
+        this.invitations.invite(action.names, action.target).then(({ problems }) => problems.forEach((text) => this.#showError(text)));
+        return this.#connection.online;
       case 'send':
         return this.#sendCommand(action.message, this.state.active);
       case 'open':
@@ -712,7 +716,7 @@ export class ChatClient {
   }
 
   #handleLine({ message, label, replay }) {
-    if (isTypingLabel(label) || (!this.#connection.online && isNickDerivation(message))) return;
+    if (isTypingLabel(label)) return;
     // That yesterday's session has ended is no news to somebody who has just opened the page.
     if (this.#reloaded && message.command === 'FAIL' && message.params[0] === 'RESUME') return;
     if (message.command === 'CHANNELS') return this.#handleChannelList(message);

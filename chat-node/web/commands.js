@@ -23,10 +23,10 @@ export const COMMANDS = {
   names: { syntax: '/names [#channel]', help: 'Show who is in a channel.' },
   whois: { syntax: '/whois nick', help: 'Show details about somebody.' },
   list: { syntax: '/list', help: 'Browse the channels.' },
-  invite: { syntax: '/invite nick [#channel]', help: 'Invite somebody to a channel.' },
+  invite: { syntax: '/invite name [#channel]', help: 'Invite somebody to a channel, or several people separated by commas.' },
   kick: { syntax: '/kick nick [reason]', help: 'Remove somebody from this channel.' },
   mode: { syntax: '/mode [target] changes', help: 'Show or change modes, for example: /mode +o bob' },
-  search: { syntax: '/search [words]', help: 'Search in messages; also with from:nick and in:#channel.' },
+  search: { syntax: '/search [words]', help: 'Search in messages; also with from:name and in:#channel.' },
   mute: { syntax: '/mute [conversation]', help: 'Get no notifications from this conversation.' },
   unmute: { syntax: '/unmute [conversation]', help: 'Get them again.' },
   ignore: { syntax: '/ignore [nick]', help: 'Hide all that somebody writes; without a nick, show whom you ignore.' },
@@ -64,6 +64,7 @@ const ALIASES = {
  * - `{ do: 'send', message }`: send an IRC command
  * - `{ do: 'open', target }`: open a direct conversation
  * - `{ do: 'join', channels, keys }`, `{ do: 'part', target, reason }`, `{ do: 'names', target }`
+ * - `{ do: 'invite', names, target }`: invite a list of people, as it was typed
  * - `{ do: 'archive', target }`: archive a channel
  * - `{ do: 'preference', list, name, isOn }`, `{ do: 'search', query }`, `{ do: 'settings' }`
  * - `{ do: 'account', form, mayHavePassword }`: open the form `register`, `login` or `password`
@@ -195,10 +196,12 @@ const PARSERS = {
   list() {
     return { do: 'list' };
   },
-  invite({ rest, conversation }) {
-    const [nick, channel] = splitFirstWord(rest);
-    const target = channel || (conversation.kind === 'channel' ? conversation.target : '');
-    return nick === '' || target === '' ? usageError('invite') : sendAction('INVITE', nick, target);
+  invite({ rest, conversation, support }) {
+    const words = rest.split(/\s+/);
+    const openChannel = conversation.kind === 'channel' ? conversation.target : '';
+    const target = isChannel(words.at(-1), support) ? words.pop() : openChannel;
+    const names = words.join(' ');
+    return names === '' || target === '' ? usageError('invite') : { do: 'invite', names, target };
   },
   kick({ rest, conversation, support }) {
     const [target, after] = splitChannel(rest, conversation, support);

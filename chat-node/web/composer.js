@@ -17,6 +17,7 @@ import { uploadFile } from './attachments/file-requests.js';
 import { copyForSharing } from './attachments/photos.js';
 import { withoutTerminalEscapes } from './formatting.js';
 import { MentionList } from './composer/mention-list.js';
+import { NameCheck } from './composer/name-check.js';
 import { planMessages } from './messages/multiline.js';
 import { isService } from './services.js';
 import { findMessage, redactedIds, shownItems } from './messages/shown-items.js';
@@ -37,6 +38,7 @@ export class Composer {
   #enter = new EnterKey(matchMedia('(pointer: coarse)'));
   #mentions;
   #completion;
+  #names;
   /** Null until the stored ones are read. */
   #drafts = null;
   /** The msgid that each draft replies to. */
@@ -59,7 +61,8 @@ export class Composer {
     this.#actions = actions;
     const replaceText = (text, caret) => this.#replaceText(text, caret);
     this.#mentions = new MentionList(chat.session, this.#field, replaceText);
-    this.#completion = new TabCompletion(chat.session, this.#field, replaceText);
+    this.#completion = new TabCompletion(chat.session, this.#field, replaceText, () => this.#mentions.offerDisplayNames());
+    this.#names = new NameCheck(chat, this.#field, replaceText);
     this.#attachments = new Attachments(chat, {
       upload: uploadFile,
       copyForSharing,
@@ -98,6 +101,7 @@ export class Composer {
       this.#historyIndex = -1;
       this.#noteChange();
       this.#mentions.update();
+      this.#names.noteInput();
       if (!this.#corrected) chat.typing.noteInput(this.#field.value);
     });
   }
@@ -229,9 +233,13 @@ export class Composer {
   }
 
   #submit() {
+    this.#mentions.close();
+    this.#names.resolve(() => this.#send());
+  }
+
+  #send() {
     const text = this.#field.value;
     const key = this.#activeKey;
-    this.#mentions.close();
     this.#files.showProblem('');
     if (this.#corrected) return this.#submitCorrection(text);
     const isSecret = this.#chat.isSecret(text);

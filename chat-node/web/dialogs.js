@@ -1,35 +1,24 @@
-// The dialogs: switcher between conversations, list of channels, topic, and moderation of a person.
+// The dialogs: list of channels, topic, and moderation of a person.
 
-import { matchesName, nameLabel } from './accounts/display-names.js';
-import { nameNode } from './accounts/name-view.js';
-import { memberDisplayName, peerDisplayName } from './accounts/profiles.js';
-import { offlineMembers } from './channels/channel-info.js';
+import { nameLabel } from './accounts/display-names.js';
+import { memberDisplayName } from './accounts/profiles.js';
 import { canCreateKept } from './channels/channel-lifetimes.js';
-import { MemberSearch } from './channels/member-search.js';
-import { h, screenReaderText, setText } from './dom.js';
+import { h, setText } from './dom.js';
 import { fold, isChannel } from './irc.js';
-import { conversationOrder } from './state.js';
-import { isComposing } from './elements.js';
 import { textNodes } from './markup/message-body.js';
-import { unreadLabel } from './unread/unread.js';
 
-const MAX_OPTIONS = 12;
 const MAX_LISTED_CHANNELS = 200;
 
 export class Dialogs {
   #chat;
   #closeDrawers;
-  #choices = [];
-  #selectedIndex = 0;
   #drawnList = null;
   #person = '';
   #drawnMembers = null;
-  #memberSearch;
 
   constructor(chat, closeDrawers) {
     this.#chat = chat;
     this.#closeDrawers = closeDrawers;
-    this.#memberSearch = new MemberSearch(chat.session);
     for (const dialog of document.querySelectorAll('dialog')) {
       for (const button of dialog.querySelectorAll('[data-close]'))
         button.addEventListener('click', () => dialog.close());
@@ -37,13 +26,6 @@ export class Dialogs {
         if (event.target === dialog) dialog.close();
       });
     }
-    byId('switcher-query').addEventListener('input', ({ target }) => {
-      this.#updateChoices();
-      this.#memberSearch.start(chat.state.active, target.value.trim(), () => {
-        this.#updateChoices(this.#choices[this.#selectedIndex]?.name);
-      });
-    });
-    byId('switcher-query').addEventListener('keydown', (event) => this.#handleKey(event));
     byId('browse-form').addEventListener('submit', (event) => {
       event.preventDefault();
       this.#join(byId('browse-query').value.trim());
@@ -72,13 +54,6 @@ export class Dialogs {
     if (!byId('person-dialog').open || members === this.#drawnMembers) return;
     if (members.has(fold(this.#person))) this.#drawPerson();
     else byId('person-dialog').close();
-  }
-
-  openSwitcher() {
-    byId('switcher-query').value = '';
-    byId('switcher').showModal();
-    byId('switcher-query').focus();
-    this.#updateChoices();
   }
 
   openChannelList() {
@@ -144,86 +119,6 @@ export class Dialogs {
     byId('person-removals').replaceChildren(choice('Remove', remove(false)), choice('Remove and ban', remove(true)));
   }
 
-  #updateChoices(selectedName) {
-    const { state } = this.#chat;
-    const query = byId('switcher-query').value.trim();
-    const filterText = fold(query);
-    const open = conversationOrder(state).map((key) => ({
-      key,
-      name: key === '*' ? 'Server' : state.buffers.get(key).name,
-      displayName: peerDisplayName(state, state.buffers.get(key)),
-      unread: state.buffers.get(key).unread,
-      moreUnread: state.buffers.get(key).moreUnread,
-      isForUser: state.buffers.get(key).mentions > 0 && state.buffers.get(key).level !== 'none',
-    }));
-    const buffer = state.buffers.get(state.active);
-    const people = [...buffer.members.values(), ...offlineMembers(buffer).map((nick) => ({ nick }))]
-      .filter(({ nick }) => nick !== state.nick && !state.buffers.has(fold(nick)))
-      .map(({ nick }) => ({ nick, name: nick, displayName: memberDisplayName(state, buffer, nick), note: 'direct message' }));
-    const positionIn = ({ name, displayName }) => (matchesName(query, name, displayName) ? 0 : fold(name).indexOf(filterText));
-    const matches = [...open, ...people]
-      .map((choice) => ({ ...choice, position: positionIn(choice) }))
-      .filter((choice) => choice.position >= 0 && (filterText !== '' || choice.key))
-      .sort((a, b) => (filterText === '' ? urgency(b) - urgency(a) : choiceRank(a) - choiceRank(b)));
-    if (isChannel(query, state.support) && !state.buffers.has(filterText))
-      matches.push({ channel: query, name: query, note: 'join this channel' });
-    this.#choices = matches.slice(0, MAX_OPTIONS);
-    const selectedIndex = this.#choices.findIndex(({ name }) => name === selectedName);
-    this.#selectedIndex = Math.max(selectedIndex, 0);
-    this.#drawChoices();
-  }
-
-  #drawChoices() {
-    const options = this.#choices.map((choice, index) =>
-      h(
-        'li',
-        {
-          id: `option-${index}`,
-          role: 'option',
-          class: 'option',
-          'aria-selected': String(index === this.#selectedIndex),
-          onclick: () => this.#choose(choice),
-        },
-        h('span', { class: 'option-name' }, nameNode(choice.name, choice.displayName)),
-        choice.unread > 0 ? h('span', { class: `badge${choice.isForUser ? ' for-user' : ''}` }, unreadLabel(choice)) : null,
-        choice.isForUser ? screenReaderText(', has messages for you') : null,
-        choice.note ? h('span', { class: 'option-note' }, choice.note) : null,
-      ),
-    );
-    const list = byId('switcher-options');
-    list.replaceChildren(
-      ...(options.length > 0
-        ? options
-        : [h('li', { class: 'hint' }, 'Nothing found. To join a channel, start with #.')]),
-    );
-    const query = byId('switcher-query');
-    if (options.length > 0) query.setAttribute('aria-activedescendant', `option-${this.#selectedIndex}`);
-    else query.removeAttribute('aria-activedescendant');
-    list.children[this.#selectedIndex]?.scrollIntoView({ block: 'nearest' });
-  }
-
-  #handleKey(event) {
-    if (isComposing(event)) return;
-    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (step && this.#choices.length > 0) {
-      event.preventDefault();
-      this.#selectedIndex = (this.#selectedIndex + step + this.#choices.length) % this.#choices.length;
-      this.#drawChoices();
-    } else if (event.key === 'Enter') {
-      event.preventDefault();
-      if (this.#choices[this.#selectedIndex]) this.#choose(this.#choices[this.#selectedIndex]);
-    }
-  }
-
-  #choose(choice) {
-    byId('switcher').close();
-    this.#closeDrawers();
-    if (choice.key) this.#chat.select(choice.key);
-    else if (choice.channel) this.#chat.join([choice.channel]);
-    else this.#chat.openMember(choice.nick);
-    byId('say').focus();
-  }
-
   #join(name) {
     if (name === '') return;
     const { support } = this.#chat.state;
@@ -281,17 +176,6 @@ function listNote(list, count, filterText) {
     : `${count} ${count === 1 ? 'channel' : 'channels'}`;
 }
 
-/** Sort order of a choice: names that start with the query first, conversations before people. */
-function choiceRank(choice) {
-  const begins = choice.position === 0 || (choice.position === 1 && choice.name.startsWith('#'));
-  return (begins ? 0 : 2) + (choice.key ? 0 : 1);
-}
-
 function byId(id) {
   return document.getElementById(id);
-}
-
-/** Orders the conversations of the switcher while its query is empty. */
-function urgency({ isForUser, unread }) {
-  return isForUser ? 2 : Number(unread > 0);
 }

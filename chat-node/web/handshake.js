@@ -250,9 +250,12 @@ export class Handshake {
   }
 
   #handleFail([command, code, ...context], text) {
-    if (code === 'INVALID_NICK') return this.#isNickDerived ? this.#tryAlternateNick(code, text) : this.#adoptDerivedNick(context);
+    if (code === 'INVALID_NICK') {
+      const step = this.#isNickDerived ? this.#tryAlternateNick(code, text) : this.#adoptDerivedNick(context);
+      return { ...step, isHidden: true };
+    }
     // The first REGISTER was sent before the name was rejected.
-    if (code === 'NEED_NICK' && this.#isNickDerived) return noStep();
+    if (code === 'NEED_NICK' && this.#isNickDerived) return { ...noStep(), isHidden: true };
     if (code === 'ACCOUNT_REQUIRED' || command === 'REGISTER')
       return { send: [], event: { type: 'registrationRejected', code, text } };
     if (command !== 'RESUME' || this.#stage !== 'resume') return noStep();
@@ -279,11 +282,6 @@ export class Handshake {
     this.#nick = `${this.#nick}_`;
     return { send: [{ command: 'NICK', params: [this.#nick] }], event: null };
   }
-}
-
-/** Whether a line during the handshake only reports that the user's name is not a nick. */
-export function isNickDerivation({ command, params }) {
-  return command === 'FAIL' && ['INVALID_NICK', 'NEED_NICK'].includes(params[1]);
 }
 
 /** The OAUTHBEARER response for a token of the identity provider (RFC 7628). */

@@ -13,12 +13,12 @@ export class Keyboard {
   }
 
   #handleKey(event) {
-    const { dialogs, drawers, composer, log, search } = this.#parts;
+    const { dialogs, drawers, composer, log, search, switcher } = this.#parts;
     if (document.getElementById('room').hidden || isComposing(event)) return;
     if ((event.ctrlKey || event.metaKey) && !event.altKey && event.key.toLowerCase() === 'k') {
       event.preventDefault();
       dialogs.closeAll();
-      dialogs.openSwitcher();
+      switcher.open();
     } else if ((event.ctrlKey || event.metaKey) && event.shiftKey && event.key.toLowerCase() === 'f') {
       event.preventDefault();
       dialogs.closeAll();

@@ -62,7 +62,7 @@ export function historyLine(target, reference, support, lines = HISTORY_LINES) {
   return { command: 'CHATHISTORY', params };
 }
 
-/** The channels as comma-separated parameters for JOIN, in as few lines as possible. */
+/** The names as comma-separated parameters, as for JOIN, in as few lines as possible. */
 export function joinParameters(names) {
   const lists = [];
   for (const name of names) {

@@ -14,6 +14,7 @@ import { openEarly } from './early-socket.js';
 import { EntryDialogs } from './channels/entry-dialogs.js';
 import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
 import { fold, isChannel, defaultSupport } from './irc.js';
+import { InviteDialog } from './people/invite-dialog.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
 import { LevelDialog } from './settings/level-dialog.js';
@@ -25,11 +26,13 @@ import { MessageTools } from './message-view/message-tools.js';
 import { nickColours } from './message-view/nick-colours.js';
 import { Notifications } from './notifications/notifications.js';
 import { PeopleView } from './channels/people-view.js';
+import { PersonPicker } from './people/person-picker.js';
 import { ReloadOffer } from './updates/reload-offer.js';
 import { SearchDialog } from './search/search-dialog.js';
 import { SettingsDialog } from './settings/settings-dialog.js';
 import * as signIn from './sign-in.js';
 import { SessionStore } from './session-store.js';
+import { Switcher } from './people/switcher.js';
 import { TranscriptDialog } from './history/transcript-dialog.js';
 import { View } from './view.js';
 import { acquireTabLock } from './tab-lock.js';
@@ -106,6 +109,7 @@ const chat = new ChatClient(
     stateChanged: scheduleRender,
     showLogin,
     showChannels: () => dialogs.openChannelList(),
+    pickPerson: (question) => picker.ask(question),
     showSettings: () => settings.open(),
     showSearch: (query) => search.open(query),
     showAccountForm: (form) => account.open(form),
@@ -143,6 +147,8 @@ const notifications = new Notifications(chat.session, findStorage('localStorage'
 });
 const settings = new SettingsDialog(chat, notifications);
 const levels = new LevelDialog(chat);
+const picker = new PersonPicker();
+const switcher = new Switcher(chat, () => drawers.close());
 const search = new SearchDialog(chat);
 const links = new LinkNavigation(chat, findStorage('sessionStorage'), reportVisibility);
 const transcript = new TranscriptDialog(chat);
@@ -389,7 +395,6 @@ byId('sign-out-form').addEventListener('submit', (event) => {
 window.addEventListener('storage', (event) => {
   if (store.noteOtherTab(event)) leave();
 });
-byId('open-switcher').addEventListener('click', () => dialogs.openSwitcher());
 byId('open-browse').addEventListener('click', () => dialogs.openChannelList());
 byId('topic').addEventListener('click', () => dialogs.openTopic());
 byId('skip').addEventListener('click', (event) => {
@@ -397,7 +402,8 @@ byId('skip').addEventListener('click', (event) => {
   composer.focus();
 });
 for (const element of document.querySelectorAll('[data-icon]')) element.prepend(icon(element.dataset.icon));
-new Keyboard({ chat, dialogs, composer, drawers, log, search });
+new Keyboard({ chat, dialogs, composer, drawers, log, search, switcher });
+new InviteDialog(chat);
 
 function reportVisibility() {
   chat.setVisible(!document.hidden && document.hasFocus() && !links.isOpening);

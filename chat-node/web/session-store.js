@@ -27,6 +27,8 @@ function emptyRecord() {
     channels: [],
     refusedChannels: [],
     directs: [],
+    /** Whether the account's recent direct conversations were added once. Those that the user closes then stay closed. */
+    hasListedDirects: false,
     active: '',
     nextId: 1,
     outbox: [],

@@ -1,7 +1,7 @@
 // Draws everything around the message log: conversations, title, connection status.
 
 import { nameNode, setName } from './accounts/name-view.js';
-import { displayNameOf, isLocked, peerDisplayName } from './accounts/profiles.js';
+import { displayNameOf, haveProfilesChanged, isLocked, peerAccounts, peerDisplayName } from './accounts/profiles.js';
 import { h, screenReaderText, icon, reconcile, setText } from './dom.js';
 import { plainText } from './formatting.js';
 import { conversationOrder, networkName } from './state.js';
@@ -52,7 +52,8 @@ export class View {
     const last = this.#drawnState;
     this.#drawnState = state;
     const buffer = state.buffers.get(state.active);
-    if (['buffers', 'active', 'preferences', 'profiles'].some((field) => state[field] !== last?.[field])) {
+    const hasChanged = ['buffers', 'active', 'preferences'].some((field) => state[field] !== last?.[field]);
+    if (hasChanged || haveProfilesChanged(last, state, () => peerAccounts(state))) {
       this.#drawTabs(state);
       this.#drawTitle(state, buffer);
       if (state.active !== last?.active) this.#tabs.get(state.active)?.element.scrollIntoView({ block: 'nearest' });

@@ -24,8 +24,17 @@ export function matchesName(prefix, nick, displayName = '') {
   const isAscii = /^\p{ASCII}*$/u.test(prefix);
   if (isAscii && displayName === '') return false;
   const wanted = foldForSearch(prefix);
+  if (wanted === '') return false;
   const name = foldForSearch(displayName);
   return fold(nick).startsWith(wanted) || [...name.matchAll(WORD_START)].some(({ index }) => name.startsWith(wanted, index));
+}
+
+/**
+ * Returns the words of a name, separated by single spaces, and without case, accents and punctuation.
+ * @param {string} name
+ */
+export function displayNameWords(name) {
+  return (foldForSearch(name).match(/\p{Script=Han}|(?:(?!\p{Script=Han})[\p{L}\p{N}])+/gu) ?? []).join(' ');
 }
 
 /**

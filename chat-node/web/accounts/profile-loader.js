@@ -3,12 +3,10 @@
 
 import { SERVER } from '../conversations.js';
 import { fold } from '../irc.js';
+import { joinParameters } from '../labeled-requests.js';
 import { PROFILES_CAPABILITY, profileAccount } from './profiles.js';
 
 /** @import { Session, State } from '../types.js' */
-
-/** Maximum length of the list of accounts in one request. Account names are ASCII. */
-const MAX_LIST_BYTES = 400;
 
 export class ProfileLoader {
   #session;
@@ -50,15 +48,8 @@ export class ProfileLoader {
 
   /** @param {string[]} keys */
   #request(keys) {
-    /** @type {string[]} */
-    const lists = [];
-    for (const key of keys) {
-      this.#requested.add(key);
-      const last = lists.length - 1;
-      if (last >= 0 && lists[last].length + key.length < MAX_LIST_BYTES) lists[last] += `,${key}`;
-      else lists.push(key);
-    }
-    for (const list of lists) this.#session.request({ command: 'PROFILE', params: [list] }, SERVER);
+    for (const key of keys) this.#requested.add(key);
+    for (const list of joinParameters(keys)) this.#session.request({ command: 'PROFILE', params: [list] }, SERVER);
   }
 }
 

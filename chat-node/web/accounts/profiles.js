@@ -68,6 +68,27 @@ export function displayNameOf({ profiles }, account) {
 }
 
 /**
+ * Returns whether one of `accounts` is shown differently than in an earlier state. A view that shows only these accounts
+ * need not be redrawn for any other profile.
+ * @param {State} before
+ * @param {State} after
+ * @param {() => string[]} accounts Called only if any profile has changed.
+ */
+export function haveProfilesChanged(before, after, accounts) {
+  const hasChanged = (/** @type {string} */ account) =>
+    displayNameOf(before, account) !== displayNameOf(after, account) || isLocked(before, account) !== isLocked(after, account);
+  return before.profiles !== after.profiles && accounts().some(hasChanged);
+}
+
+/**
+ * Returns the accounts whose profiles apply to the direct conversations.
+ * @param {State} state
+ */
+export function peerAccounts(state) {
+  return [...state.buffers.values()].filter(({ kind }) => kind === 'direct').map(({ name }) => accountOf(state, name) || name);
+}
+
+/**
  * Returns the account whose profile applies to a member, or an empty string for a guest. Until WHO has reported the
  * host and the account of a live channel's member, this is the nick, because only an account can take its own name.
  * @param {Pick<Buffer, 'onDemand'>} buffer

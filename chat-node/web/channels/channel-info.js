@@ -80,6 +80,15 @@ export function offlineMembers({ absent, members, joined, info }) {
 }
 
 /**
+ * Returns the nicks and account names of a channel's loaded members, including the offline members.
+ * @param {Buffer} buffer
+ */
+export function memberNames(buffer) {
+  const present = [...buffer.members.values()].flatMap(({ nick, account }) => (account ? [nick, account] : nick));
+  return [...present, ...offlineMembers(buffer)];
+}
+
+/**
  * Returns whether the user's `@here` and `@channel` notify nobody in the open conversation.
  * @param {State} state
  */

@@ -3,12 +3,12 @@
 
 import { PROFILES_CAPABILITY } from '../accounts/profiles.js';
 import { fold } from '../irc.js';
+import { isNick } from '../people/matching.js';
 import { canRequestMembers, requestMembers } from './member-loader.js';
 
 /** @import { Session } from '../types.js' */
 
 const DEBOUNCE_MS = 200;
-const NICK_PREFIX = /^[\w[\]\\`^{|}-]{1,64}$/;
 /** Any text but the start of a channel name or a command. */
 const DISPLAY_NAME_PREFIX = /^[^#/\p{Cc}]\P{Cc}{0,63}$/u;
 
@@ -41,8 +41,8 @@ export class MemberSearch {
    */
   start(key, text, onDone, { delayMs = DEBOUNCE_MS } = {}) {
     this.cancel();
-    const pattern = this.#session.state().caps.has(PROFILES_CAPABILITY) ? DISPLAY_NAME_PREFIX : NICK_PREFIX;
-    if (!pattern.test(text) || !this.#searchableBuffer(key)) return false;
+    const canStartName = this.#session.state().caps.has(PROFILES_CAPABILITY) ? DISPLAY_NAME_PREFIX.test(text) : isNick(text);
+    if (!canStartName || !this.#searchableBuffer(key)) return false;
     const search = { key, prefix: fold(text), onDone, isDue: false };
     this.#latest = search;
     this.#timer = this.#session.setTimeout(() => {

@@ -2,12 +2,12 @@
 
 import { matchesName } from '../accounts/display-names.js';
 import { nameNode } from '../accounts/name-view.js';
-import { displayNameOf, memberDisplayName } from '../accounts/profiles.js';
+import { displayNameOf, haveProfilesChanged, memberDisplayName } from '../accounts/profiles.js';
 import { h, reconcile, screenReaderText, setText, tint } from '../dom.js';
 import { byId, fieldById } from '../elements.js';
 import { fold, memberRanks } from '../irc.js';
 import { groupByRank } from '../members.js';
-import { offlineMembers } from './channel-info.js';
+import { memberNames, offlineMembers } from './channel-info.js';
 import { MemberSearch } from './member-search.js';
 import { listedMembers, memberCount } from './on-demand-members.js';
 
@@ -61,7 +61,7 @@ export class PeopleView {
       this.#startSearch();
     }
     const hasBufferChanged = DRAWN_FIELDS.some((field) => buffer[field] !== before?.[field]);
-    if (hasBufferChanged || state.support !== last?.support || state.profiles !== last?.profiles) this.#draw(state);
+    if (hasBufferChanged || state.support !== last?.support || haveProfilesChanged(last, state, () => memberNames(buffer))) this.#draw(state);
   }
 
   get #prefix() {

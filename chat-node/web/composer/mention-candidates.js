@@ -6,11 +6,13 @@ import { isBroadcastRestricted, offlineMembers } from '../channels/channel-info.
 import { fold } from '../irc.js';
 import { isHook } from '../messages/authors.js';
 import { isMessage } from '../messages/shown-items.js';
+import { isNamed } from '../people/matching.js';
 
 /** @import { Buffer, State } from '../types.js' */
 /** @typedef {{ name: string, displayName?: string, note: string, isBroadcast?: boolean }} Candidate */
 
 const MAX_RECENT_AUTHORS = 20;
+const MAX_COMPLETED_WORDS = 4;
 /** @type {Candidate[]} */
 const BROADCASTS = [
   { name: 'here', note: 'members who are online', isBroadcast: true },
@@ -19,11 +21,36 @@ const BROADCASTS = [
 
 /**
  * Returns the text after the at sign if `text` ends with a mention, and otherwise undefined. Input methods for Chinese
- * and Japanese write a full-width at sign, and no space before it.
+ * and Japanese write a full-width at sign, and no space before it. The text can have several words, as a display name can.
  * @param {string} text
  */
 export function typedMention(text) {
-  return /(?:^|[\s(]|[^\p{ASCII}\p{Script=Latin}])[@＠]([^\s@＠]*)$/u.exec(text)?.[1];
+  return /(?:^|[\s(]|[^\p{ASCII}\p{Script=Latin}])[@＠]((?!\s)[^\n@＠]{0,64})$/u.exec(text)?.[1];
+}
+
+/**
+ * Returns the longest run of words at the end of `text` that matches a display name, or undefined. A single word that
+ * starts a nick is left to Tab completion.
+ * @param {string} text
+ * @param {Candidate[]} candidates
+ */
+export function typedDisplayName(text, candidates) {
+  if (!/\S$/.test(text)) return undefined;
+  const runs = [...text.matchAll(/\S+/g)].slice(-MAX_COMPLETED_WORDS).map(({ index }) => text.slice(index));
+  const people = candidates.filter(({ isBroadcast }) => !isBroadcast);
+  const typed = runs.find((run) => !/^[/#@]/.test(run) && matchingCandidates(people, run).length > 0);
+  return typed && !people.some(({ name }) => fold(name).startsWith(fold(typed))) ? typed : undefined;
+}
+
+/**
+ * Returns the options for the text after an at sign. A member's exact name and a space end the mention, so that the
+ * display name “ben thanks” cannot capture `@ben thanks`.
+ * @param {Candidate[]} candidates
+ * @param {string} typed
+ */
+export function mentionOptions(candidates, typed) {
+  const isFinished = candidates.some(({ name }) => typed.startsWith(`${name} `) || fold(typed) === `${fold(name)} `);
+  return isFinished ? [] : matchingCandidates(candidates, typed);
 }
 
 /**
@@ -85,22 +112,21 @@ function recentAuthors({ items, members, onDemand }, ownNick) {
  * @param {Candidate[]} candidates
  * @param {string} prefix
  */
-export function matchingCandidates(candidates, prefix) {
+function matchingCandidates(candidates, prefix) {
   const matches = candidates.filter(({ name, displayName }) => matchesName(prefix, name, displayName));
   const hasNickMatch = (/** @type {Candidate} */ { name }) => matchesName(prefix, name);
-  return [...matches.filter(hasNickMatch), ...matches.filter((match) => !hasNickMatch(match))];
+  const rank = (/** @type {Candidate} */ match) => Number(isNamed(match, prefix)) + Number(hasNickMatch(match));
+  return matches.sort((a, b) => rank(b) - rank(a));
 }
 
 /**
- * Returns the words for Tab completion. `broadcasts` are completed only after an at sign. `findByName` returns the nicks
- * of the users whose display name matches.
+ * Returns the words for Tab completion. `broadcasts` are completed only after an at sign.
  * @param {State} state
  */
 export function completionCandidates(state) {
   const candidates = mentionCandidates(state);
   const people = candidates.filter(({ isBroadcast }) => !isBroadcast);
   return {
-    findByName: (/** @type {string} */ prefix) => matchingCandidates(people, prefix).map(({ name }) => name),
     nicks: people.map(({ name }) => name),
     broadcasts: candidates.filter(({ isBroadcast }) => isBroadcast).map(({ name }) => name),
     channels: [...state.buffers.values()].filter(({ kind }) => kind === 'channel').map(({ name }) => name),

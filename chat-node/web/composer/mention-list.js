@@ -4,7 +4,8 @@ import { nameNode } from '../accounts/name-view.js';
 import { MemberSearch } from '../channels/member-search.js';
 import { h, tint } from '../dom.js';
 import { byId } from '../elements.js';
-import { matchingCandidates, mentionCandidates, typedMention } from './mention-candidates.js';
+import { defaultOption, stepOption } from '../people/matching.js';
+import { mentionCandidates, mentionOptions, typedDisplayName, typedMention } from './mention-candidates.js';
 
 /** @import { Session, State } from '../types.js' */
 /** @import { Candidate } from './mention-candidates.js' */
@@ -20,7 +21,10 @@ export class MentionList {
   #list = byId('mentions');
   /** @type {Candidate[]} */
   #options = [];
-  #selected = 0;
+  /** The name of the option that the user has selected with the keyboard, or an empty string. */
+  #selectedName = '';
+  /** @type {string | undefined} The text without an at sign for which Tab has opened the list. */
+  #completedText;
   /** Whether the user is typing a mention, even if nothing matches it yet. */
   #isActive = false;
   /** @type {unknown[]} The parts of the state from which the options were last computed. */
@@ -44,11 +48,21 @@ export class MentionList {
 
   /** Suggests names for the mention at the caret. In an on-demand channel, the server's matches are added later. */
   update() {
-    this.#isActive = this.#typedPrefix() !== undefined;
+    this.#completedText = undefined;
+    this.#selectedName = '';
+    const typed = this.#typedPrefix();
+    this.#isActive = typed !== undefined;
     this.#suggest();
-    this.#search.start(this.#session.state().active, this.#typedPrefix() ?? '', () => {
-      this.#suggest(this.#options[this.#selected]?.name);
-    });
+    const isOrdinaryText = typed?.includes(' ') && this.#options.length === 0;
+    this.#search.start(this.#session.state().active, isOrdinaryText ? '' : (typed ?? ''), () => this.#suggest());
+  }
+
+  /** Opens the list for a display name before the caret that has no at sign. Returns whether there is one. */
+  offerDisplayNames() {
+    const before = this.#field.value.slice(0, this.#field.selectionStart);
+    this.#completedText = typedDisplayName(before, mentionCandidates(this.#session.state()));
+    if (this.#completedText !== undefined) this.#suggest();
+    return this.#options.length > 0;
   }
 
   /**
@@ -60,11 +74,13 @@ export class MentionList {
     const inputs = [buffer?.members, buffer?.absent, profiles];
     const hasChanged = inputs.some((input, index) => input !== this.#inputs[index]);
     this.#inputs = inputs;
-    if (this.#isActive && hasChanged) this.#suggest(this.#options[this.#selected]?.name);
+    if (this.#isActive && hasChanged) this.#suggest();
   }
 
   close() {
     this.#isActive = false;
+    this.#completedText = undefined;
+    this.#selectedName = '';
     this.#search.cancel();
     this.#options = [];
     this.#draw();
@@ -78,10 +94,11 @@ export class MentionList {
     const count = this.#options.length;
     if (count === 0 && CLOSING_KEYS.includes(key)) this.close();
     if (count === 0 || shiftKey) return false;
-    if (key === 'ArrowUp' || key === 'ArrowDown') {
-      this.#selected = (this.#selected + (key === 'ArrowUp' ? count - 1 : 1)) % count;
+    const isChoosing = key === 'Enter' || key === 'Tab';
+    if (key === 'ArrowUp' || key === 'ArrowDown' || (isChoosing && this.#selected < 0)) {
+      this.#selectedName = this.#options[stepOption(this.#selected, key === 'ArrowUp' ? -1 : 1, count)].name;
       this.#draw();
-    } else if (key === 'Enter' || key === 'Tab') {
+    } else if (isChoosing) {
       this.#choose(this.#options[this.#selected].name);
     } else {
       if (CLOSING_KEYS.includes(key)) this.close();
@@ -90,26 +107,30 @@ export class MentionList {
     return true;
   }
 
-  /** @param {string} [selectedName] The option that stays selected if it is still suggested. */
-  #suggest(selectedName) {
+  /** The index of the selected option, or -1. */
+  get #selected() {
+    const index = this.#options.findIndex(({ name }) => name === this.#selectedName);
+    return index >= 0 ? index : defaultOption(this.#options, this.#typedPrefix() ?? '');
+  }
+
+  #suggest() {
     const typed = this.#typedPrefix();
     const candidates = typed === undefined ? [] : mentionCandidates(this.#session.state());
-    this.#options = matchingCandidates(candidates, typed ?? '').slice(0, MAX_OPTIONS);
-    const selected = this.#options.findIndex(({ name }) => name === selectedName);
-    this.#selected = Math.max(selected, 0);
+    this.#options = mentionOptions(candidates, typed ?? '').slice(0, MAX_OPTIONS);
     this.#draw();
   }
 
   /** Returns the text between the “@” and the caret, or undefined if the caret is not in a mention. */
   #typedPrefix() {
-    return typedMention(this.#field.value.slice(0, this.#field.selectionStart));
+    return this.#completedText ?? typedMention(this.#field.value.slice(0, this.#field.selectionStart));
   }
 
   /** @param {string} nick */
   #choose(nick) {
     const { value, selectionStart: caret } = this.#field;
     const typed = this.#typedPrefix();
-    const before = `${value.slice(0, typed === undefined ? caret : caret - typed.length - 1)}@${nick} `;
+    const sign = this.#completedText === undefined ? '@' : '';
+    const before = `${value.slice(0, typed === undefined ? caret : caret - typed.length - sign.length)}${sign}${nick} `;
     this.close();
     this.#replace(before + value.slice(caret).replace(/^ /, ''), before.length);
   }
@@ -131,7 +152,7 @@ export class MentionList {
     );
     this.#list.replaceChildren(...options);
     this.#list.hidden = options.length === 0;
-    if (options.length > 0) this.#field.setAttribute('aria-activedescendant', `mention-${this.#selected}`);
+    if (this.#selected >= 0) this.#field.setAttribute('aria-activedescendant', `mention-${this.#selected}`);
     else this.#field.removeAttribute('aria-activedescendant');
   }
 }

@@ -16,6 +16,7 @@ export class TabCompletion {
   #search;
   #field;
   #replace;
+  #offerDisplayNames;
   /** @type {Cycle | null} */
   #cycle = null;
 
@@ -23,8 +24,10 @@ export class TabCompletion {
    * @param {Session} session
    * @param {{ value: string, selectionStart: number }} field
    * @param {(text: string, caret: number) => void} replace Sets the text of the field.
+   * @param {() => boolean} offerDisplayNames Lets the user pick among the display names that match. Returns whether any do.
    */
-  constructor(session, field, replace) {
+  constructor(session, field, replace, offerDisplayNames = () => false) {
+    this.#offerDisplayNames = offerDisplayNames;
     this.#session = session;
     this.#search = new MemberSearch(session);
     this.#field = field;
@@ -37,7 +40,9 @@ export class TabCompletion {
    * @param {1 | -1} step
    */
   complete(step) {
-    const cycle = this.#cycle && this.#isInField(this.#cycle) ? this.#cycle : this.#startCycle(step);
+    const running = this.#cycle && this.#isInField(this.#cycle) ? this.#cycle : null;
+    if (!running && step > 0 && this.#offerDisplayNames()) return true;
+    const cycle = running ?? this.#startCycle(step);
     this.#advance(cycle, step);
     return cycle.choices.length > 0 || this.#search.isPending;
   }
@@ -56,7 +61,7 @@ export class TabCompletion {
     const cycle = { original, current: original, choices: findChoices() };
     const addMatches = () => {
       cycle.choices = findChoices();
-      if (cycle.current === original && this.#isInField(cycle)) this.#advance(cycle, step);
+      if (cycle.current === original && this.#isInField(cycle) && !this.#offerDisplayNames()) this.#advance(cycle, step);
     };
     const word = original.text.slice(0, original.caret).split(/\s/).at(-1) ?? '';
     const isSearching = this.#search.start(this.#session.state().active, word.replace(/^@/, ''), addMatches, { delayMs: 0 });

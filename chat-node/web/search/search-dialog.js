@@ -5,8 +5,10 @@ import { nameNode } from '../accounts/name-view.js';
 import { h, reconcile, setText, tint } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit } from '../elements.js';
 import { plainText } from '../formatting.js';
+import { authorReferences } from '../people/typed-names.js';
 import { snippet } from './search-query.js';
 
+/** @import { PeopleResolver } from '../people/resolver.js' */
 /** @import { Hit, Search, State } from '../types.js' */
 /** @import { MessageSearch } from './search.js' */
 
@@ -21,7 +23,7 @@ export class SearchDialog {
   /** @type {Search | null} */
   #drawnSearch = null;
 
-  /** @param {{ state: State, search: MessageSearch, showMessage(name: string, msgid: string): void }} chat */
+  /** @param {{ state: State, search: MessageSearch, people: PeopleResolver, showMessage(name: string, msgid: string): void }} chat */
   constructor(chat) {
     this.#chat = chat;
     byId('open-search').addEventListener('click', () => this.open());
@@ -73,8 +75,14 @@ export class SearchDialog {
     return !buffer || buffer.kind === 'server' ? '' : buffer.name;
   }
 
-  #start() {
-    this.#chat.search.start(this.#query.value, fieldById('search-here').checked ? this.#conversation() : '');
+  async #start() {
+    const { people } = this.#chat;
+    const typed = this.#query.value;
+    const references = authorReferences(typed);
+    const query = people.isResolved(typed, references) ? typed : await people.resolveText(typed, references);
+    if (query === null || this.#query.value !== typed) return;
+    this.#query.value = query;
+    this.#chat.search.start(query, fieldById('search-here').checked ? this.#conversation() : '');
   }
 
   /**
@@ -114,7 +122,7 @@ export class SearchDialog {
 
 /** @param {Search | null} search */
 function statusText(search) {
-  if (!search) return 'Also: from:nick, in:#channel, "a phrase"';
+  if (!search) return 'Also: from:name, in:#channel, "a phrase"';
   const { hits, more, loading, error } = search;
   if (loading || error) return error || 'Searching…';
   if (hits.length === 0)

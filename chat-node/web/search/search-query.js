@@ -4,7 +4,7 @@ import { withoutTerminalEscapes } from '../formatting.js';
 import { foldForSearch } from './search-folding.js';
 
 /** The quotation marks that keyboards of phones and of other languages produce. */
-const QUOTATION_MARKS = /[“”„‟«»‹›「」『』｢｣《》〝〞〟＂]/g;
+export const QUOTATION_MARKS = /[“”„‟«»‹›「」『』｢｣《》〝〞〟＂]/g;
 /** The sentence punctuation and wildcards that the server ignores around an unquoted word. */
 const SURROUNDING_PUNCTUATION = /^[*'‘’‚(（¿¡]+|[*'‘’)）.,:;?!…。、，：；？！\u060c\u061f]+$/g;
 /** Scripts in which a word may start or end at any character. */
@@ -24,11 +24,11 @@ export function parseQuery(query) {
   const words = [];
   /** @type {string} */
   const normalized = withoutTerminalEscapes(query).replace(QUOTATION_MARKS, '"');
-  for (const word of normalized.match(/"[^"]*"?|[^\s"]+/g) ?? []) {
+  for (const word of normalized.match(/from:@?"[^"]+"|"[^"]*"?|[^\s"]+/gi) ?? []) {
     // Input methods for Chinese and Japanese produce full-width forms of ASCII characters.
     const halfWidth = word.replace(/[！-～]/g, (character) => character.normalize('NFKC'));
     const [, name, value] = /^(from|in):@?(.+)$/i.exec(halfWidth) ?? [];
-    if (name) filters[name.toLowerCase() === 'in' ? 'in' : 'from'] = value;
+    if (name) filters[name.toLowerCase() === 'in' ? 'in' : 'from'] = value.replaceAll('"', '');
     else words.push(word);
   }
   const terms = words.filter((word) => /[^\s"]/.test(word));

@@ -114,6 +114,7 @@ export class MessageSearch {
 function validateQuery(text, terms, names) {
   if (terms.length === 0 && names[0] === '') return 'Type a word to search for.';
   if (names.some((name) => byteLength(name) > MAX_NAME_BYTES)) return 'No nick or channel has such a long name.';
+  if (/[^!-~]/.test(names[0])) return `No user matches “${names[0]}”. Check the spelling, or type the account after from:.`;
   const isTooLong = terms.length > MAX_TERMS || byteLength(text) > MAX_TEXT_BYTES;
   return isTooLong ? `This search is too long: the limit is ${MAX_TERMS} words and ${MAX_TEXT_BYTES} bytes.` : '';
 }

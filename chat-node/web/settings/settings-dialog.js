@@ -3,9 +3,11 @@
 import { h, reconcile } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit, setError, setStatus } from '../elements.js';
 import { maskDisplayName } from '../messages/authors.js';
+import { referenceAt } from '../people/typed-names.js';
 import { LEVEL_LABELS, levelOf } from './preferences.js';
 
 /** @import { Notifications } from '../notifications/notifications.js' */
+/** @import { PeopleResolver } from '../people/resolver.js' */
 /** @import { State } from '../types.js' */
 /** @import { Done, PreferenceKeeper } from './preferences.js' */
 
@@ -51,7 +53,7 @@ export class SettingsDialog {
   #isChangePending = false;
 
   /**
-   * @param {{ state: State, preferences: PreferenceKeeper }} chat
+   * @param {{ state: State, preferences: PreferenceKeeper, people: PeopleResolver }} chat
    * @param {Notifications} notifications
    */
   constructor(chat, notifications) {
@@ -122,9 +124,12 @@ export class SettingsDialog {
    */
   #onAdd(list, add) {
     const field = fieldById(`${list}-nick`);
-    onSubmit(`${list}-form`, () => {
-      const nick = field.value.trim();
-      if (!/^[^\s,:-][^\s,]*$/.test(nick)) return this.#showError('Type one nick.');
+    onSubmit(`${list}-form`, async () => {
+      const typed = field.value.trim();
+      // Only guests can be accepted, and they have no display names.
+      const nick = list === 'accept' ? typed : await this.#chat.people.resolveText(typed, referenceAt('target', typed, 0));
+      if (nick === null) return;
+      if (!/^[^\s,:-][^\s,]*$/.test(nick)) return this.#showError('Type the nick or the name of one person, and check its spelling.');
       add(nick, (problem) => {
         if (problem === '') field.value = '';
         this.#showError(problem);

@@ -6,8 +6,7 @@ import { test } from 'node:test';
 import { matchesName, nameLabel } from '../accounts/display-names.js';
 import { displayNameOf, hasManagedAccount, memberDisplayName } from '../accounts/profiles.js';
 import { listedMembers } from '../channels/on-demand-members.js';
-import { completions } from '../completion.js';
-import { completionCandidates, typedMention } from '../composer/mention-candidates.js';
+import { mentionCandidates, mentionOptions, typedMention } from '../composer/mention-candidates.js';
 import { Handshake } from '../handshake.js';
 import { formatLine, parseLine } from '../irc.js';
 import { findMentions } from '../notifications/mentions.js';
@@ -85,12 +84,14 @@ test('a changed name applies to the messages of its account', () => {
 
 test('completing a display name inserts a mention that notifies, and a nick comes before a name', () => {
   const page = joined(...NAMES, ':s PROFILE wangwei * :zm 王伟');
-  const complete = (text) => completions(text, text.length, completionCandidates(page.chat.state)).map((choice) => choice.text);
-  assert.deepEqual(complete('ask @王'), ['ask @WangWei ']);
-  assert.deepEqual(complete('ask @z'), ['ask @zm ', 'ask @WangWei ']);
+  const options = (text) => mentionOptions(mentionCandidates(page.chat.state), typedMention(text)).map(({ name }) => name);
+  assert.deepEqual(options('ask @王'), ['WangWei']);
+  assert.deepEqual(options('ask @z'), ['zm', 'WangWei']);
+  assert.deepEqual(options('ask @Zm 王'), ['WangWei']);
+  assert.deepEqual(options('ask @zm 王'), []);
   assert.equal(typedMention('请问＠王'), '王');
   assert.ok(findMentions('请问@WangWei 好', ['WangWei']).name);
-  for (const text of ['ann@example', 'zoë@example', '@ann ']) assert.equal(typedMention(text), undefined, text);
+  for (const text of ['ann@example', 'zoë@example', '@ ann']) assert.equal(typedMention(text), undefined, text);
 });
 
 test('the matches of a search by display name stay listed in an on-demand channel', () => {

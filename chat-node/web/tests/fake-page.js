@@ -26,12 +26,15 @@ export class FakePage {
   logins = [];
   /** Capabilities that the server offers besides `CAPS`. */
   moreCaps = '';
+  /** Answers the question which person a name refers to. */
+  pickPerson = () => 'cancel';
 
   /** Creates a new tab. `device` is the browser's local storage, which tabs share. */
   constructor(device = fakeStorage()) {
     this.device = device;
     this.store = new SessionStore(fakeStorage(), device);
     const callbacks = { stateChanged() {}, showLogin: (reason) => this.logins.push(reason), showChannels() {} };
+    callbacks.pickPerson = async (question) => this.pickPerson(question);
     this.chat = new ChatClient({ ...this.server.environment(), ...callbacks }, this.store);
   }
 

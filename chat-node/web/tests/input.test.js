@@ -33,7 +33,8 @@ test('commands are sent to the server; the open channel is the default target', 
   assert.deepEqual(sent('/kick bob go away now'), ['KICK', '#c', 'bob', 'go away now']);
   assert.deepEqual(sent('/mode +o bob'), ['MODE', '#c', '+o', 'bob']);
   assert.deepEqual(sent('/mode #d'), ['MODE', '#d']);
-  assert.deepEqual(sent('/invite bob'), ['INVITE', 'bob', '#c']);
+  assert.deepEqual(read('/invite bob'), { do: 'invite', names: 'bob', target: '#c' });
+  assert.deepEqual(read('/invite Ann Lee, bob #d'), { do: 'invite', names: 'Ann Lee, bob', target: '#d' });
   assert.deepEqual(sent('/nick ann'), ['NICK', 'ann']);
   assert.deepEqual(sent('/away gone fishing'), ['AWAY', 'gone fishing']);
   assert.deepEqual(sent('/away'), ['AWAY']);

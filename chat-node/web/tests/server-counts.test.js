@@ -131,9 +131,9 @@ test('a tab that slept loads a missed mention for its notification, and no more'
   assert.deepEqual([page.counts(), requests], [[899, 1], 2]);
 });
 
-test('an unread direct conversation is opened, and a read one is not', () => {
-  const page = nextMorning(counted('#c', 1, '0 0 0 complete'), counted('bob', 3, '2 0 1 complete'), counted('eve', 1, '0 0 0 complete'));
-  assert.deepEqual([page.counts('bob'), page.buffer('eve')], [[2, 1], undefined]);
+test('an unread direct conversation is opened with its counts', () => {
+  const page = nextMorning(counted('#c', 1, '0 0 0 complete'), counted('bob', 3, '2 0 1 complete'));
+  assert.deepEqual(page.counts('bob'), [2, 1]);
   page.deliver(line(4, 'bob', 'PRIVMSG ann :there?'));
   assert.deepEqual(page.counts('bob'), [3, 2]);
 });
@@ -166,4 +166,20 @@ test('with an expired sign-in, the session is resumed, but no new one is registe
   const { send, isHidden } = handshake.receive(parseLine(':s 904 * :Ended'));
   assert.deepEqual([send.map(formatLine), isHidden], [['CAP REQ chatroom.dev/resume', 'RESUME T *', 'CAP END'], true]);
   assert.equal(handshake.receive(parseLine(':s FAIL RESUME INVALID_TOKEN :gone')).event.code, 'SIGNED_OUT');
+});
+
+test('a new device lists the latest direct conversations that are read, and a closed one stays closed', () => {
+  const page = new FakePage();
+  page.moreCaps = CAPS;
+  const counts = Array.from({ length: 30 }, (_, n) => counted(`peer${n}`, 1, '0 0 0 complete'));
+  const listed = () => ['peer0', 'peer19', 'peer20'].filter((key) => page.buffer(key));
+  page.signIn({});
+  answerCounts(page, page.sent('UNREAD')[0], ...counts);
+  assert.deepEqual(listed(), ['peer0', 'peer19']);
+  assert.deepEqual(page.sent('CHATHISTORY'), []);
+  page.chat.close('peer0');
+  page.reconnect();
+  page.welcome();
+  answerCounts(page, page.sent('UNREAD')[0], ...counts, counted('bob', 3, '2 0 0 complete'));
+  assert.deepEqual([listed(), page.buffer('bob').unread], [['peer19'], 2]);
 });

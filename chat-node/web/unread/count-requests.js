@@ -160,10 +160,13 @@ export class CountRequests {
    * @param {{ opensDirects: boolean, notifies: boolean } | null} full
    */
   #takeResponse(lines, requested, full) {
-    const { state, dispatch, request } = this.#session;
+    const { state, dispatch, request, store } = this.#session;
     const entries = lines.filter(({ command }) => command === 'UNREAD').map(readSummary);
     const before = state().buffers;
-    dispatch({ type: 'unreadCounted', entries, opensDirects: full?.opensDirects ?? false });
+    const opensDirects = full?.opensDirects ?? false;
+    const opensRecent = opensDirects && !store.record.hasListedDirects;
+    dispatch({ type: 'unreadCounted', entries, opensDirects, opensRecent });
+    if (opensRecent) store.update({ hasListedDirects: true });
 
     const partial = entries.filter(({ summary }) => summary.isPartial);
     const groupSize = Math.ceil((full ? partial.length : entries.length) / GROUP_DIVISOR);

@@ -10,6 +10,8 @@ import { MAX_UNREAD_TO_OPEN_AT_DIVIDER, recount, withReadMarker } from './unread
 /** @import { Buffer, Line, State, Summary } from '../types.js' */
 
 export const UNREAD_CAPABILITY = 'chatroom.dev/unread';
+/** Number of direct conversations that a new device lists even if they are read. */
+const MAX_RECENT_DIRECTS = 20;
 
 /**
  * Returns whether the server counts unread messages. If so, a conversation is loaded only when it is opened.
@@ -49,13 +51,16 @@ export function readSummary({ params: [name = '', since, until, unread, addressi
 }
 
 /**
- * Applies a response to UNREAD. With `opensDirects`, it adds the direct conversations that have unread messages.
+ * Applies a response to UNREAD. With `opensDirects`, it adds the direct conversations that have unread messages. With
+ * `opensRecent`, it also adds the latest ones that are read, which the server lists first.
  * @param {State} state
- * @param {{ entries: ReturnType<typeof readSummary>[], opensDirects: boolean }} response
+ * @param {{ entries: ReturnType<typeof readSummary>[], opensDirects: boolean, opensRecent: boolean }} response
  * @returns {State}
  */
-export function withSummaries(state, { entries, opensDirects }) {
+export function withSummaries(state, { entries, opensDirects, opensRecent }) {
+  const recent = opensRecent ? entries.filter(({ name }) => !isChannel(name, state.support)).slice(0, MAX_RECENT_DIRECTS) : [];
   let next = state;
+  for (const { name } of recent) next = ensureBuffer(next, name);
   for (const { name, summary, mentionIds } of entries) {
     const mayBeUnread = summary.unread > 0 || summary.isPartial;
     if (opensDirects && mayBeUnread && !isChannel(name, state.support)) next = ensureBuffer(next, name);

@@ -45,7 +45,8 @@ export async function inspect(page) {
 
 /** Runs in the page: the number of controls that a user can reach. */
 function reachableControls() {
-  const open = document.querySelector('dialog[open]') ?? document;
+  // If one dialog covers another, the upper one has the focus.
+  const open = document.activeElement.closest('dialog[open]') ?? document.querySelector('dialog[open]') ?? document;
   return [...open.querySelectorAll('button, input, select, textarea, summary, a[href]')].filter(
     (element) =>
       element.checkVisibility({ visibilityProperty: true, contentVisibilityAuto: true }) && !element.closest('[inert]'),

@@ -32,6 +32,7 @@ import * as newPassword from './new-password.mjs';
 import * as overnight from './overnight.mjs';
 import { services, withoutTls } from './passwords.mjs';
 import * as peace from './peace.mjs';
+import * as people from './people.mjs';
 import * as phone from './phone.mjs';
 import * as policy from './policy.mjs';
 import * as proxy from './proxy.mjs';
@@ -67,6 +68,7 @@ export const scenarios = [
   accountForms,
   renamedAccount,
   displayNames,
+  people,
   closedRooms.team,
   closedRooms.withGuests,
   keptChannels.desktop,

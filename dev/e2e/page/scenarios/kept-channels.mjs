@@ -1,7 +1,7 @@
 // Tests kept and temporary channels, offline members, invitations, and the restriction of @here and @channel.
 
 import { PASSWORD, register, registered, signIn, submitAccountForm, submitPassword } from '../account.mjs';
-import { becomes, hasDraft, reads, settle, withoutRateLimit } from '../messages.mjs';
+import { hasDraft, reads, settle, withoutRateLimit } from '../messages.mjs';
 import { review } from '../review.mjs';
 
 const MAX_REGISTRATIONS = 50;
@@ -20,10 +20,13 @@ export const desktop = {
     await ada.say('the database is down');
 
     await page.click('#open-invite');
-    await page.write('#invite-nick', '@ben, nobody cy');
+    await page.write('#invite-nick', '@ben, nobody, cy');
     await page.press('Enter');
-    await becomes(ada, 'the names that were not invited', 'nobody', () => document.getElementById('invite-nick').value);
+    await page.until('the unknown name is reported', () => /^Nobody was invited.*“nobody”/.test(document.getElementById('invite-note').textContent));
     await review(world, ada, 'invite');
+    await page.write('#invite-nick', '@ben, cy');
+    await page.press('Enter');
+    await reads(ada, '#invite-note', 'ben and cy are invited.');
     await page.press('Escape');
     await ben.hears(/INVITE ben :?#inc-42/);
     ben.send('JOIN #inc-42');

@@ -1,0 +1,126 @@
+// Decides which people a typed name can refer to, and whether the user has to choose. Pure functions.
+
+import { displayNameWords, matchesName } from '../accounts/display-names.js';
+import { displayNameOf, isLocked, profileAccount } from '../accounts/profiles.js';
+import { offlineMembers } from '../channels/channel-info.js';
+import { fold } from '../irc.js';
+
+/** @import { State } from '../types.js' */
+/**
+ * `name` is the nick or account name to use in commands. `account` is empty for a guest.
+ * @typedef {{ name: string, account: string, displayName: string }} Person
+ */
+
+/** @param {string} text */
+export function isNick(text) {
+  return /^[\w[\]\\`^{|}-]{1,64}$/.test(text);
+}
+
+/**
+ * Returns whether `typed` is exactly the nick or account name of `person`, ignoring case.
+ * @param {{ name: string }} person
+ * @param {string} typed
+ */
+export function isNamed({ name }, typed) {
+  return fold(name) === fold(typed);
+}
+
+/**
+ * Returns the loaded members and the peers of all conversations, with duplicates, and without locked accounts.
+ * @param {State} state
+ * @returns {Person[]}
+ */
+export function knownPeople(state) {
+  const person = (/** @type {string} */ name, account = name) => ({ name, account, displayName: displayNameOf(state, account) });
+  const buffers = [...state.buffers.values()];
+  const members = buffers.flatMap((buffer) => [...buffer.members.values()].map((member) => person(member.nick, profileAccount(buffer, member))));
+  const offline = buffers.flatMap(offlineMembers).map((name) => person(name));
+  const peers = buffers.filter(({ kind }) => kind === 'direct').map(({ name }) => person(name));
+  return [...members, ...offline, ...peers].filter(({ account }) => !isLocked(state, account));
+}
+
+/**
+ * Returns the accounts that wrote the loaded messages. They may have been locked or deleted since.
+ * @param {State} state
+ * @returns {Person[]}
+ */
+export function knownAuthors({ buffers }) {
+  const authors = new Map();
+  for (const { items } of buffers.values()) {
+    for (const { account, displayName = '' } of items) {
+      if (account) authors.set(account, { name: account, account, displayName });
+    }
+  }
+  return [...authors.values()];
+}
+
+/**
+ * Returns the people whom `typed` matches, each account once. Matches of a nick or an account name come before matches
+ * of a display name, and complete matches before prefixes.
+ * @param {Person[]} people
+ * @param {string} typed
+ */
+export function rankMatches(people, typed) {
+  const words = displayNameWords(typed);
+  const rankOf = (/** @type {Person} */ person) => {
+    if (isNamed(person, typed)) return 0;
+    if (matchesName(typed, person.name)) return 1;
+    return displayNameWords(person.displayName) === words ? 2 : 3;
+  };
+  const ranked = people
+    .flatMap((person) => (person.account && person.account !== person.name ? [{ ...person, name: person.account }, person] : person))
+    .filter(({ name, displayName }) => matchesName(typed, name, displayName))
+    .map((person) => ({ person, rank: rankOf(person) }))
+    .sort((a, b) => a.rank - b.rank);
+  const seen = new Set();
+  const matches = [];
+  for (const { person } of ranked) {
+    const keys = [fold(person.name), fold(person.account || person.name)];
+    if (keys.some((key) => seen.has(key))) continue;
+    for (const key of keys) seen.add(key);
+    matches.push(person);
+  }
+  return matches;
+}
+
+/**
+ * Returns the person whom `typed` identifies without a choice. An account's name in its own spelling always does. A nick,
+ * or a spelling such as `Anna` for `anna`, does unless it is also a word of another candidate's display name.
+ * @param {Person[]} candidates
+ * @param {string} typed
+ */
+export function certainMatch(candidates, typed) {
+  const named = candidates.find((person) => isNamed(person, typed));
+  const isContested = candidates.some((person) => person !== named && hasWords(person, displayNameWords(typed)));
+  return named?.account === typed || !isContested ? named : undefined;
+}
+
+/**
+ * Returns whether the display name contains `words`, a result of `displayNameWords`.
+ * @param {Person} person
+ * @param {string} words
+ */
+export function hasWords({ displayName }, words) {
+  return words !== '' && ` ${displayNameWords(displayName)} `.includes(` ${words} `);
+}
+
+/**
+ * Returns the index of the option that Enter chooses by default, or -1. Among several options, a display name is never
+ * the default, because another user can imitate it.
+ * @param {{ name: string }[]} options
+ * @param {string} typed
+ */
+export function defaultOption(options, typed) {
+  const hasDefault = options.length === 1 || (options.length > 1 && fold(options[0].name).includes(fold(typed)));
+  return hasDefault ? 0 : -1;
+}
+
+/**
+ * Returns the index of the next or the previous option. `index` is -1 if no option is selected.
+ * @param {number} index
+ * @param {number} step 1 or -1.
+ * @param {number} count
+ */
+export function stepOption(index, step, count) {
+  return index + step < 0 ? count - 1 : (index + step) % count;
+}

@@ -1,0 +1,243 @@
+// Turns typed names into accounts. Any user can choose any display name, so a display name only offers candidates, and
+// the user picks one.
+
+import { displayNameWords } from '../accounts/display-names.js';
+import { memberNames } from '../channels/channel-info.js';
+import { NOT_ANSWERED } from '../error-texts.js';
+import { fold } from '../irc.js';
+import { NOTHING_FOUND, lookUpPeople } from './lookup.js';
+import { certainMatch, hasWords, isNamed, isNick, knownAuthors, knownPeople, rankMatches } from './matching.js';
+import { readingFor, splitNames } from './typed-names.js';
+
+/** @import { Session } from '../types.js' */
+/** @import { Found } from './lookup.js' */
+/** @import { Person } from './matching.js' */
+/** @import { Reference } from './typed-names.js' */
+/**
+ * With `mayKeep`, the user can also leave the text as it was typed.
+ * @typedef {{ typed: string, candidates: Person[], mayKeep: boolean }} Question
+ */
+/** @typedef {Person | 'keep' | 'cancel'} Choice */
+
+/** Maximum number of names in a list. The rate limit lets the page look up and invite this many in about 20 seconds. */
+const MAX_LISTED_NAMES = 50;
+const MAX_CACHED_LOOKUPS = 200;
+const CACHE_LIFETIME_MS = 30_000;
+/** How long a message or a command waits for the server. After that, only the people whom the page knows are offered. */
+const LOOKUP_TIMEOUT_MS = 3_000;
+
+export class PeopleResolver {
+  #session;
+  #ask;
+  /** @type {Map<string, { requestedAt: number, done: Promise<unknown>, found?: Found }>} */
+  #lookups = new Map();
+
+  /**
+   * @param {Session} session
+   * @param {(question: Question) => Promise<Choice>} ask Lets the user pick a candidate.
+   */
+  constructor(session, ask) {
+    this.#session = session;
+    this.#ask = ask;
+  }
+
+  /** Drops the cached responses, because the user has left. */
+  clear() {
+    this.#lookups.clear();
+  }
+
+  /**
+   * Asks the server for the matches of `typed`, unless a recent response is cached.
+   * @param {string} typed
+   */
+  async lookUp(typed) {
+    if (!this.#session.isOnline()) return;
+    if (!this.#cached(typed)) {
+      const done = lookUpPeople(this.#session, typed).then((found) => {
+        if (this.#session.isOnline()) Object.assign(lookup, { found });
+        else this.#lookups.delete(typed);
+      });
+      const lookup = { requestedAt: this.#session.now(), done };
+      this.#lookups.delete(typed);
+      this.#lookups.set(typed, lookup);
+      if (this.#lookups.size > MAX_CACHED_LOOKUPS) this.#lookups.delete([...this.#lookups.keys()][0]);
+    }
+    await this.#cached(typed)?.done;
+  }
+
+  /**
+   * Returns the people whom `typed` matches, best first: those whom the page knows, and those from `lookUp`.
+   * @param {string} typed
+   */
+  candidates(typed, { people, coverage } = this.#cached(typed)?.found ?? NOTHING_FOUND) {
+    // The server omits users who have left and accounts that were locked, of which the page may not know.
+    const isCovered = (/** @type {Person} */ person) =>
+      (coverage !== 'none' && isNamed(person, typed)) || (coverage === 'complete' && person.displayName !== '');
+    return rankMatches([...people, ...knownPeople(this.#session.state()).filter((person) => !isCovered(person))], typed);
+  }
+
+  /**
+   * Resolves all names of a list, or none. If `people` and `problem` are both empty, the user has cancelled.
+   * @param {string} text
+   * @returns {Promise<{ people: Person[], problem: string }>}
+   */
+  async resolveList(text) {
+    const fail = (/** @type {string} */ problem) => ({ people: [], problem });
+    const names = splitNames(text);
+    if (names.length === 0) return fail('Type one or more names.');
+    if (names.length > MAX_LISTED_NAMES) return fail(`Type at most ${MAX_LISTED_NAMES} names at a time.`);
+    const entries = await Promise.all(names.map((entry) => this.#lookUpEntry(entry)));
+    if (!this.#session.isOnline()) return fail(NOT_ANSWERED.text);
+    const unknown = entries.filter(({ certain, candidates }) => !certain && candidates.length === 0).map(({ typed }) => `“${typed}”`);
+    if (unknown.length > 0) {
+      return fail(`No active user matches ${unknown.join(', ')}. Check the spelling or type the account, and separate names with commas.`);
+    }
+    const people = new Map();
+    for (let index = 0; index < entries.length; index += 1) {
+      const { certain, ...question } = entries[index];
+      const choice = certain ?? (await this.#ask(question));
+      if (choice === 'cancel') return fail('');
+      const person = choice === 'keep' ? unverified(question.typed) : choice;
+      people.set(fold(person.account || person.name), person);
+      // The comma in a name such as “Schmidt, Anna” does not start another name.
+      const withNext = `${question.typed} ${entries[index + 1]?.typed ?? ''}`;
+      if (!certain && displayNameWords(person.displayName) === displayNameWords(withNext)) index += 1;
+    }
+    return { people: [...people.values()], problem: '' };
+  }
+
+  /**
+   * Looks up the names at `references`, so that resolving them does not have to wait.
+   * @param {Reference[]} references
+   */
+  prefetch(references) {
+    return Promise.all(references.flatMap((reference) => this.#queries(reference)).map((typed) => this.lookUp(typed)));
+  }
+
+  /**
+   * Returns whether `text` is already known to need no `resolveText`.
+   * @param {string} text
+   * @param {Reference[]} references
+   */
+  isResolved(text, references) {
+    return references.every((reference) => {
+      const [first] = reference.readings;
+      const isLookedUp = !this.#session.isOnline() || this.#queries(reference).every((typed) => this.#cached(typed)?.found);
+      const isBare = text.slice(reference.start, first.end) === first.name;
+      return isLookedUp && isBare && !this.#question(reference);
+    });
+  }
+
+  /**
+   * Returns `text` with the chosen account in place of each display name, or null if the user has cancelled.
+   * @param {string} text
+   * @param {Reference[]} references
+   */
+  async resolveText(text, references) {
+    const { setTimeout } = this.#session;
+    await Promise.race([this.prefetch(references), new Promise((resolve) => setTimeout(() => resolve(null), LOOKUP_TIMEOUT_MS))]);
+    const questions = references.map((reference) => this.#question(reference));
+    let resolved = '';
+    let offset = 0;
+    for (const [index, reference] of references.entries()) {
+      if (reference.start < offset) continue;
+      const question = questions[index];
+      const choice = question ? await this.#ask(question) : 'keep';
+      if (choice === 'cancel') return null;
+      const [first] = reference.readings;
+      if (choice === 'keep' && (reference.kind === 'mention' || !isNick(first.name))) continue;
+      const { name, end } = choice === 'keep' ? first : { name: choice.name, end: (readingFor(reference, choice) ?? first).end };
+      // Latin text may follow a Chinese name directly, but would extend the account's name.
+      const separator = /[\w\p{Script=Latin}]/u.test(text.charAt(end)) ? ' ' : '';
+      resolved += text.slice(offset, reference.start) + name + separator;
+      offset = end;
+    }
+    return resolved + text.slice(offset);
+  }
+
+  /** @param {string} typed */
+  #cached(typed) {
+    const lookup = this.#lookups.get(typed);
+    return lookup && this.#session.now() - lookup.requestedAt < CACHE_LIFETIME_MS ? lookup : undefined;
+  }
+
+  /**
+   * Looks up one name of a list. The cache is bypassed, because a nick may have passed to another user.
+   * @param {{ name: string, hasAtSign: boolean }} entry
+   */
+  async #lookUpEntry({ name: typed, hasAtSign }) {
+    const found = await lookUpPeople(this.#session, typed);
+    const candidates = this.candidates(typed, found);
+    if (candidates.length === 0) candidates.push(...(await this.#findByWords(typed)));
+    const named = candidates.find((person) => isNamed(person, typed));
+    // An older server cannot say whether an account exists.
+    const mayKeep = !named && found.coverage === 'none' && isNick(typed);
+    const asTyped = mayKeep && (hasAtSign || candidates.length === 0) ? unverified(typed) : undefined;
+    return { typed, candidates, mayKeep, certain: asTyped ?? (hasAtSign ? named : certainMatch(candidates, typed)) };
+  }
+
+  /**
+   * Returns the people whose display name has all words of `typed` in any order, such as “Schmidt, Anna M.” for
+   * “Anna Schmidt”.
+   * @param {string} typed
+   */
+  async #findByWords(typed) {
+    const lastWord = typed.match(/\p{Script=Han}|[\p{L}\p{M}]+/gu)?.at(-1) ?? typed;
+    if (lastWord === typed) return [];
+    await this.lookUp(lastWord);
+    const words = displayNameWords(typed).split(' ');
+    return this.candidates(lastWord).filter((person) => words.every((word) => hasWords(person, word)));
+  }
+
+  /**
+   * Returns whether the reference is a mention whose first word addresses a member of the open channel.
+   * @param {Reference} reference
+   */
+  #mentionsMember({ kind, readings: [first] }) {
+    const { buffers, active } = this.#session.state();
+    const buffer = buffers.get(active);
+    return kind === 'mention' && buffer !== undefined && memberNames(buffer).some((name) => isNamed(first, name));
+  }
+
+  /**
+   * Returns the texts to look up. The second word is needed if more people share the first than the server lists.
+   * @param {Reference} reference
+   */
+  #queries(reference) {
+    return reference.readings.slice(this.#mentionsMember(reference) ? 1 : 0, 2).map(({ name }) => name);
+  }
+
+  /**
+   * Returns what the user has to decide about a reference, or null if it has no display name.
+   * @param {Reference} reference
+   * @returns {Question | null}
+   */
+  #question(reference) {
+    const { kind, readings } = reference;
+    const [first] = readings;
+    const authors = kind === 'author' ? knownAuthors(this.#session.state()) : [];
+    const people = rankMatches([...readings.slice(0, 2).flatMap(({ name }) => this.candidates(name)), ...authors], first.name);
+    const matches = people.flatMap((person) => {
+      const reading = readingFor(reference, person);
+      return reading ? { person, ...reading } : [];
+    });
+    matches.sort((a, b) => b.end - a.end);
+    const isOneWord = matches.every(({ end }) => end === first.end);
+    if (isOneWord && (this.#mentionsMember(reference) || certainMatch(people, first.name))) return null;
+    const whole = matches.map(({ person }) => person);
+    whole.sort((a, b) => Number(b.account === first.name) - Number(a.account === first.name));
+    // A command or a filter needs a person, so the start of a display name is enough.
+    const candidates = whole.length > 0 || kind === 'mention' ? whole : people.filter(({ displayName }) => displayName !== '');
+    const mayKeep = kind === 'mention' || isNick(first.name);
+    return candidates.length > 0 ? { typed: (matches[0] ?? first).name, candidates, mayKeep } : null;
+  }
+}
+
+/**
+ * Returns a person of whom only the typed name is known.
+ * @param {string} name
+ * @returns {Person}
+ */
+function unverified(name) {
+  return { name, account: name, displayName: '' };
+}

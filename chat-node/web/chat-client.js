@@ -19,6 +19,7 @@ import { LabeledRequests } from './labeled-requests.js';
 import { LazyLoader } from './history/lazy-loader.js';
 import { namesText } from './line-reducers.js';
 import { LinkOpener } from './messages/link-opener.js';
+import { LostChannels } from './channels/lost-channels.js';
 import { MemberLoader } from './channels/member-loader.js';
 import { hasRank } from './members.js';
 import { MessageActions } from './messages/message-actions.js';
@@ -28,8 +29,10 @@ import { MULTILINE, readLimits } from './messages/multiline.js';
 import { ownMessageId } from './outbox.js';
 import { PeopleResolver } from './people/resolver.js';
 import { PreferenceKeeper } from './settings/preferences.js';
+import { PrivateChannels } from './channels/private-channels.js';
 import { ProfileLoader } from './accounts/profile-loader.js';
 import { MANAGED_PASSWORD_HINT, hasManagedAccount } from './accounts/profiles.js';
+import { Ranks } from './channels/ranks.js';
 import { ReadSync } from './unread/read-sync.js';
 import { Redactions } from './messages/redactions.js';
 import { remembered } from './remembered.js';
@@ -56,12 +59,12 @@ const UNORDERED_TAG = 'chatroom.dev/unordered';
 const IDENTITY_CHANGES = new Set(['NICK', 'SETNAME', '900']);
 
 /**
- * The address of a member, or its nick if others here have the same address. The addresses in an on-demand channel
- * are unknown, so there it is the member's account or nick.
+ * The address of a member, or its nick if others here have the same address. The addresses of offline members and in an
+ * on-demand channel are unknown, so there it is the member's account or nick.
  */
-function banMask({ members, onDemand }, nick) {
-  const account = members.get(fold(nick))?.account;
-  if (onDemand) return account ? `~a:${account}` : `${nick}!*@*`;
+function banMask({ members, absent, onDemand }, nick) {
+  const account = members.get(fold(nick))?.account ?? absent.get(fold(nick));
+  if (onDemand || !members.has(fold(nick))) return account ? `~a:${account}` : `${nick}!*@*`;
   const host = members.get(fold(nick))?.host ?? '';
   const neighbours = [...members.values()].filter((member) => member.host === host).length;
   return host !== '' && neighbours === 1 ? `*!*@${host}` : `${nick}!*@*`;
@@ -80,6 +83,7 @@ export class ChatClient {
   #counts;
   #lazyLoader;
   #channels;
+  #lostChannels;
   #refresh;
   #members;
   #topics;
@@ -141,6 +145,9 @@ export class ChatClient {
     this.lifetimes = new ChannelLifetimes(session);
     this.history = new HistoryLoader(session, this.#reads);
     this.archives = new Archives(session, this.history);
+    this.ranks = new Ranks(session);
+    this.privateChannels = new PrivateChannels(session, this.lifetimes);
+    this.#lostChannels = new LostChannels(session, this.archives);
     this.#lazyLoader = new LazyLoader(session, this.history);
     this.#counts = new CountRequests(session, this.#lazyLoader);
     this.messages = new MessageActions(session, this.#sender, redactions);
@@ -359,16 +366,13 @@ export class ChatClient {
     return member !== undefined && hasRank(member, mode, support);
   }
 
-  /** Gives a member of the open channel a rank, or takes it. */
-  setRank(nick, mode, add) {
-    return this.#sendToChannel('MODE', `${add ? '+' : '-'}${mode}`, nick);
-  }
-
   /** Removes a member from the open channel. With `ban`, it cannot return. */
   removePerson(nick, { ban, reason }) {
     const { buffers, active } = this.state;
     if (ban && !this.#sendToChannel('MODE', '+b', banMask(buffers.get(active), nick))) return false;
-    return this.#sendToChannel('KICK', nick, ...(reason === '' ? [] : [reason]));
+    if (!this.#sendToChannel('KICK', nick, ...(reason === '' ? [] : [reason]))) return false;
+    this.ranks.noteKicked(buffers.get(active), nick);
+    return true;
   }
 
   #sendToChannel(command, ...params) {
@@ -519,7 +523,7 @@ export class ChatClient {
         if (status.phase === 'connecting') this.#channels.clearList();
         if (status.phase === 'connecting') this.#reads.forgetSent();
         if (status.code === REPLACED) this.#store.markReplaced();
-        if (status.code === SIGNED_OUT) this.#handleSignOut(status.reason);
+        if (status.code === SIGNED_OUT) this.handleSignOut(status.reason);
         return;
       }
       case 'registered':
@@ -569,10 +573,12 @@ export class ChatClient {
     return { caps: this.#connection.caps, multiline: readLimits(this.#connection.capValue(MULTILINE)) };
   }
 
-  #handleSignOut(reason) {
+  /** Forgets the user, and shows the server's reason in the login form. */
+  handleSignOut(reason) {
     const { field, text, isEverywhere } = explainSignOut(reason);
     // Deleting the browser's copy would sign out the tab in which the password was changed.
     if (!isEverywhere) this.#store.update({ staysAs: '' });
+    this.#store.announceSignOut(reason);
     const { account } = this.state;
     this.endSession();
     this.#environment.showLogin({ field, text, account });
@@ -586,7 +592,7 @@ export class ChatClient {
     this.#dispatch({ type: 'identity', nick, offer: this.#offer() });
     this.#reloaded = false;
     const unsent = this.#sender.entries.map(({ target }) => keyOf(target));
-    this.#dispatch({ type: 'leftElsewhere', keys: this.#channels.finishList(this.state), unsent, now: this.#environment.now() });
+    this.#lostChannels.remove(this.#channels.finishList(this.state), unsent);
     this.#joinAtStart(this.#store.record.channels);
     for (const [key, buffer] of this.state.buffers) {
       if (buffer.kind === 'direct') this.#reloadHistory(key);
@@ -685,6 +691,7 @@ export class ChatClient {
   }
 
   #showLoginError({ type, code, nick, text }) {
+    if (code === 'SUSPENDED') return this.handleSignOut(text);
     if (code === 'SIGNED_OUT') {
       this.#store.update({ signInToken: '', signedInAt: this.#environment.now() });
       this.#environment.showLogin({ field: 'password', text, account: this.state.account });
@@ -722,7 +729,7 @@ export class ChatClient {
     if (message.command === 'CHANNELS') return this.#handleChannelList(message);
     const erased = erasedTarget(message);
     if (erased !== '') return this.#handleErasure(keyOf(erased));
-    if (message.command === 'NOTE' && message.params[1] === CHANNEL_ARCHIVED) return this.archives.noteArchived(message);
+    if (message.command === 'NOTE' && message.params[1] === CHANNEL_ARCHIVED) return this.archives.noteArchived(message, { isReplayed: replay });
     const ownId = ownMessageId(message, label);
     const request = this.#requests.get(label);
     const now = this.#environment.now();
@@ -746,7 +753,7 @@ export class ChatClient {
       this.#requests.take(label).resolve(message);
       if (!IDENTITY_CHANGES.has(message.command)) return;
     }
-    if (error?.code === 'CANNOT_KEEP') return this.#offerTemporary(error.subject, message.params.at(-1));
+    if (error?.code === 'CANNOT_KEEP' && !request.answer) return this.#offerTemporary(error.subject, message.params.at(-1));
     if (request.answer) {
       this.#requests.take(label).answer(error);
       if (error) return;
@@ -762,13 +769,15 @@ export class ChatClient {
     }
     if (error && this.#sender.takeError(message, ownId, error)) return;
     if (error && this.#channels.noteError(error)) this.#dispatch({ type: 'joinCancelled', key: keyOf(error.subject) });
-    const before = this.state.buffers.get(keyOf(message.params[0] ?? ''));
+    const endsNames = message.command === '366';
+    const before = this.state.buffers.get(keyOf(message.params[endsNames ? 1 : 0] ?? ''));
     // Compared before the line is applied, because a NICK line has the previous nick as its source.
     const self = fold(parseSource(message.source).nick) === fold(this.state.nick);
     this.#dispatch({ type: 'line', message, now, ownId, origin: request.origin ?? '', replay, silent: request.silent });
     this.#sender.noteLine(message, ownId);
     this.#reads.noteLine(message);
     this.#topics.noteLine(message, self);
+    if (endsNames && before?.joined && !this.state.buffers.get(keyOf(before.name))?.joined) this.#lostChannels.explain(before);
     // Opens a channel that the user joined here. One that was joined again automatically, or on another
     // device, is opened only if no other conversation is open.
     const isWanted = !replay && !before?.pendingJoin && (request.origin !== undefined || !this.hasAccount);

@@ -1,18 +1,14 @@
-// The dialogs: list of channels, topic, and moderation of a person.
+// The dialogs for a channel's topic and for moderating a member, and the closing of all dialogs.
 
 import { nameLabel } from './accounts/display-names.js';
 import { memberDisplayName } from './accounts/profiles.js';
-import { canCreateKept } from './channels/channel-lifetimes.js';
 import { h, setText } from './dom.js';
-import { fold, isChannel } from './irc.js';
+import { fold } from './irc.js';
 import { textNodes } from './markup/message-body.js';
-
-const MAX_LISTED_CHANNELS = 200;
 
 export class Dialogs {
   #chat;
   #closeDrawers;
-  #drawnList = null;
   #person = '';
   #drawnMembers = null;
 
@@ -26,11 +22,6 @@ export class Dialogs {
         if (event.target === dialog) dialog.close();
       });
     }
-    byId('browse-form').addEventListener('submit', (event) => {
-      event.preventDefault();
-      this.#join(byId('browse-query').value.trim());
-    });
-    byId('browse-query').addEventListener('input', () => this.#drawList());
     byId('person-form').addEventListener('submit', (event) => event.preventDefault());
     byId('topic-form').addEventListener('submit', (event) => {
       event.preventDefault();
@@ -49,21 +40,10 @@ export class Dialogs {
   }
 
   render(state) {
-    if (byId('browse').open && state.list !== this.#drawnList) this.#drawList();
-    const { members } = state.buffers.get(state.active);
+    const { members, absent } = state.buffers.get(state.active);
     if (!byId('person-dialog').open || members === this.#drawnMembers) return;
-    if (members.has(fold(this.#person))) this.#drawPerson();
+    if (members.has(fold(this.#person)) || absent.has(fold(this.#person))) this.#drawPerson();
     else byId('person-dialog').close();
-  }
-
-  openChannelList() {
-    byId('browse-query').value = '';
-    byId('browse-temporary').checked = false;
-    byId('browse-lifetime').hidden = !canCreateKept(this.#chat.state);
-    byId('browse').showModal();
-    byId('browse-query').focus();
-    this.#chat.listChannels();
-    this.#drawList();
   }
 
   openTopic() {
@@ -90,20 +70,30 @@ export class Dialogs {
     byId('person-dialog').showModal();
   }
 
+  /** The access list has one rank per account, so no rank below the member's highest one is offered. */
+  #rankChanges(channel, nick) {
+    const give = (text, mode) => ({ text, run: () => this.#chat.ranks.give(channel, nick, mode) });
+    const take = (text, mode) => ({ text, run: () => this.#chat.ranks.take(channel, nick, mode) });
+    const appoints = this.#chat.hasRank('o');
+    const modes = channel.members.get(fold(nick))?.modes;
+    // The server does not report the rank of an offline member.
+    if (modes === undefined) return appoints ? [give('Make operator', 'o'), take('Take any rank', 'o')] : [];
+    const operator = modes.includes('o') ? take('Take operator rank', 'o') : give('Make operator', 'o');
+    const voice = modes.includes('v') ? take('Take voice', 'v') : give('Give voice', 'v');
+    return [...(appoints && !/[qa]/.test(modes) ? [operator] : []), ...(/[qaoh]/.test(modes) ? [] : [voice])];
+  }
+
   #drawPerson() {
     const { state } = this.#chat;
     const { name, members } = state.buffers.get(state.active);
     const nick = this.#person;
     this.#drawnMembers = members;
-    const has = (mode) => members.get(fold(nick))?.modes.includes(mode);
     const choice = (text, run, kind = 'small') => {
       const onclick = () => {
         if (run() !== false) byId('person-dialog').close();
       };
       return h('button', { type: 'button', class: kind, onclick }, text);
     };
-    const rank = (mode, given, taken) =>
-      choice(has(mode) ? taken : given, () => this.#chat.setRank(nick, mode, !has(mode)));
     const remove = (ban) => () => this.#chat.removePerson(nick, { ban, reason: byId('person-reason').value.trim() });
     const write = () => {
       this.#closeDrawers();
@@ -113,67 +103,10 @@ export class Dialogs {
     setText(byId('person-title'), `${nameLabel(nick, displayName)} in ${name}`);
     byId('person-ranks').replaceChildren(
       choice('Write a message', write, 'primary'),
-      ...(this.#chat.hasRank('o') ? [rank('o', 'Make operator', 'Take operator rank')] : []),
-      rank('v', 'Give voice', 'Take voice'),
+      ...this.#rankChanges(state.buffers.get(state.active), nick).map(({ text, run }) => choice(text, run)),
     );
     byId('person-removals').replaceChildren(choice('Remove', remove(false)), choice('Remove and ban', remove(true)));
   }
-
-  #join(name) {
-    if (name === '') return;
-    const { support } = this.#chat.state;
-    byId('browse').close();
-    this.#closeDrawers();
-    this.#chat.join(
-      name
-        .split(/[\s,]+/)
-        .filter(Boolean)
-        .map((each) => (isChannel(each, support) ? each : `#${each}`)),
-      [],
-      { keep: !byId('browse-temporary').checked },
-    );
-    byId('say').focus();
-  }
-
-  #drawList() {
-    const { list, buffers } = this.#chat.state;
-    this.#drawnList = list;
-    const filterText = fold(byId('browse-query').value.trim().replace(/^#/, ''));
-    const matches = list.channels
-      .filter(({ name, topic }) => fold(name).includes(filterText) || fold(topic).includes(filterText))
-      .sort((a, b) => b.people - a.people || (a.name < b.name ? -1 : 1));
-    setText(byId('browse-note'), listNote(list, matches.length, filterText));
-    byId('browse-list').replaceChildren(
-      ...matches
-        .slice(0, MAX_LISTED_CHANNELS)
-        .map(({ name, people, topic }) =>
-          h(
-            'li',
-            {},
-            h(
-              'button',
-              { type: 'button', class: 'option channel-option', onclick: () => this.#join(name) },
-              h('span', { class: 'option-name' }, name),
-              h(
-                'span',
-                { class: 'option-note' },
-                buffers.get(fold(name))?.joined ? 'joined' : `${people} ${people === 1 ? 'person' : 'people'}`,
-              ),
-              topic === '' ? null : h('span', { class: 'option-topic', dir: 'auto' }, topic),
-            ),
-          ),
-        ),
-    );
-  }
-}
-
-function listNote(list, count, filterText) {
-  if (list.loading) return 'Loading the list of channels…';
-  if (list.channels.length === 0) return 'There are no public channels yet. Enter a name to create one.';
-  if (count === 0) return `No public channel found. Click Join to open #${filterText}.`;
-  return count > MAX_LISTED_CHANNELS
-    ? `${count} channels. The ${MAX_LISTED_CHANNELS} largest are shown.`
-    : `${count} ${count === 1 ? 'channel' : 'channels'}`;
 }
 
 function byId(id) {

@@ -149,7 +149,7 @@ function explainStandardReply(params) {
   const [command = '', code = '', ...context] = params;
   const description = context.length > 0 ? context.at(-1) : '';
   const subject = context.slice(0, -1).find((word) => /^[#&@+~%]/.test(word)) ?? '';
-  const name = command === '*' || command === 'REGISTER' || ['INVALID_NICK', 'ACCOUNT_LOCKED'].includes(code) ? '' : `${command}: `;
+  const name = command === '*' || command === 'REGISTER' || ['INVALID_NICK', 'ACCOUNT_LOCKED', 'CANNOT_KEEP'].includes(code) ? '' : `${command}: `;
   const known =
     SETTINGS.has(command) && TEMPORARY.has(code)
       ? 'The server cannot store changes at the moment. Try again later.'
@@ -172,6 +172,14 @@ const CHANNEL_MODES = {
   u: ['auditorium: people without a rank are hidden', 'no longer an auditorium'],
 };
 const MEMBER_MODES = { q: 'a founder', a: 'an admin', o: 'an operator', h: 'a half-operator' };
+
+/** Describes the changes of a MODE line. Changing both `i` and `s` makes a channel private or public. */
+export function explainModes(changes) {
+  const privacy = changes.filter(({ mode }) => mode === 'i' || mode === 's');
+  if (privacy.length !== 2 || privacy[0].add !== privacy[1].add) return changes.map(explainMode).join(', ');
+  const others = changes.filter((change) => !privacy.includes(change));
+  return [`made the channel ${privacy[0].add ? 'private' : 'public'}`, ...others.map(explainMode)].join(', ');
+}
 
 /** Describes a change of a mode as the rest of a sentence after a nick: “made bob an operator”. */
 export function explainMode({ add, mode, param, member }) {

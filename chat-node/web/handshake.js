@@ -2,6 +2,7 @@
 // and returns the lines to send; no socket, no clock. It waits for a response only where the next line depends on
 // it, so a returning user needs two round trips.
 
+import { isSuspension } from './accounts/signed-out.js';
 import { SIGN_IN_ENDED, isRegisteredNick } from './error-texts.js';
 import { UNREAD_CAPABILITY } from './unread/summaries.js';
 
@@ -114,11 +115,14 @@ export class Handshake {
    * - `{ type: 'tokenRejected' }`: the session is lost, and a new one is being registered
    * - `{ type: 'tryLater', text }`
    * - `{ type: 'nickRejected', code, nick, text }`
-   * - `{ type: 'registrationRejected', code, text }`: with the code `SIGNED_OUT` if the `signInToken` is void
+   * - `{ type: 'registrationRejected', code, text }`: with the code `SIGNED_OUT` if the `signInToken` is void,
+   *   or `SUSPENDED` if the account is suspended
    */
   receive({ command, params }) {
     if (this.#stage === 'done') return noStep();
     const text = params.at(-1) ?? '';
+    const isRefusal = ['FAIL', 'ERROR'].includes(command) || SIGN_IN_ERRORS.has(command) || REGISTRATION_ERRORS.has(command);
+    if (isRefusal && isSuspension(text)) return { send: [], event: { type: 'registrationRejected', code: 'SUSPENDED', text } };
     switch (command) {
       case 'CAP':
         return this.#handleCapability(params);

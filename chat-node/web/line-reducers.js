@@ -3,9 +3,10 @@
 
 import { FILE_HOST, fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
 import { newMember, readName, statusPrefix, sortMembers, withRank } from './members.js';
-import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, reduceAbsent, reduceChannelInfo, withDeparture } from './channels/channel-info.js';
+import { reduceAbsent, reduceChannelInfo, withDeparture } from './channels/channel-info.js';
 import { withChannelKey } from './channels/channel-keys.js';
-import { AUDITORIUM_MODE, listedMembers, memberCount, reduceMemberCount } from './channels/on-demand-members.js';
+import { changedModeFields, modeFields } from './channels/channel-modes.js';
+import { listedMembers, memberCount, reduceMemberCount } from './channels/on-demand-members.js';
 import { accountOf, directName, renameDirect } from './accounts/direct-names.js';
 import { reduceProfile, withSenderProfile } from './accounts/profiles.js';
 import { plainText } from './formatting.js';
@@ -15,7 +16,7 @@ import { reduceMessage, reduceRedaction } from './messages/message-reducers.js';
 import { readMarkerTime } from './read-markers.js';
 import { SortedMap } from './sorted-map.js';
 import { withReadMarker } from './unread/unread.js';
-import { explainMode, explainError } from './error-texts.js';
+import { explainModes, explainError } from './error-texts.js';
 
 const MAX_LISTED_CHANNELS = 2_000;
 /** Numerics of the welcome: shown in the server's conversation, unless the user requested them. */
@@ -100,7 +101,7 @@ const REDUCERS = {
       joined: buffer.joined || self,
       pendingJoin: buffer.pendingJoin && !self,
       countsFrom: buffer.countsFrom ?? (self ? context.time - 1 : null),
-      ...(self && { ...noMembers(), archive: undefined }),
+      ...(self && { ...noMembers(), archive: undefined, joinedAt: context.time }),
     }));
     next = withBuffer(next, key, (buffer) =>
       buffer.onDemand ? buffer : { ...buffer, members: buffer.members.with(fold(from.nick), member) },
@@ -204,17 +205,13 @@ const REDUCERS = {
     const key = keyOf(target);
     const secret = changes.findLast(({ mode }) => mode === 'k');
     const keyed = secret ? withChannelKey(state, target, secret.add ? secret.param : '') : state;
-    const restriction = changes.findLast(({ mode }) => mode === RESTRICT_BROADCASTS_MODE);
-    const auditorium = changes.findLast(({ mode }) => mode === AUDITORIUM_MODE);
     const next = withBuffer(keyed, key, (buffer) => ({
       ...buffer,
-      restrictsBroadcasts: restriction?.add ?? buffer.restrictsBroadcasts,
-      restrictsTopic: changes.findLast(({ mode }) => mode === RESTRICT_TOPIC_MODE)?.add ?? buffer.restrictsTopic,
-      isAuditorium: auditorium?.add ?? buffer.isAuditorium,
+      ...changedModeFields(changes),
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
     if (context.silent) return next;
-    const text = `${from.nick} ${changes.map(explainMode).join(', ')}`;
+    const text = `${from.nick} ${explainModes(changes)}`;
     return addItem(next, key, { key: eventKey(message), kind: 'event', text, time });
   },
 
@@ -261,10 +258,7 @@ const REDUCERS = {
 
   324(state, context) {
     const [, name, ...modes] = context.params;
-    const restrictsBroadcasts = modes[0]?.includes(RESTRICT_BROADCASTS_MODE);
-    const isAuditorium = modes[0]?.includes(AUDITORIUM_MODE);
-    const restrictsTopic = modes[0]?.includes(RESTRICT_TOPIC_MODE);
-    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, restrictsBroadcasts, restrictsTopic, isAuditorium }));
+    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, ...modeFields(modes[0] ?? '') }));
     return context.silent ? next : addText(next, context, `Modes of ${name}: ${modes.join(' ')}`);
   },
   331: (state, { params: [, name] }) =>

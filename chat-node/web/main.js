@@ -3,6 +3,8 @@
 
 import { AccountDialog } from './accounts/account-dialog.js';
 import { ArchiveView } from './channels/archive-view.js';
+import { BrowseDialog } from './channels/browse-dialog.js';
+import { readChannelNames } from './channels/channel-names.js';
 import { ChannelView } from './channels/channel-view.js';
 import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
@@ -13,7 +15,7 @@ import { attemptTimeoutMs } from './liveness/latency.js';
 import { openEarly } from './early-socket.js';
 import { EntryDialogs } from './channels/entry-dialogs.js';
 import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
-import { fold, isChannel, defaultSupport } from './irc.js';
+import { fold } from './irc.js';
 import { InviteDialog } from './people/invite-dialog.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
@@ -108,7 +110,7 @@ const chat = new ChatClient(
     pageRoundTripMs: pageRoundTripMs(),
     stateChanged: scheduleRender,
     showLogin,
-    showChannels: () => dialogs.openChannelList(),
+    showChannels: () => browse.open(),
     pickPerson: (question) => picker.ask(question),
     showSettings: () => settings.open(),
     showSearch: (query) => search.open(query),
@@ -159,6 +161,7 @@ const account = new AccountDialog(chat, (nick, password) => {
 });
 const channelView = new ChannelView(chat, () => account.open('login'));
 const archiveView = new ArchiveView(chat, () => drawers.close());
+const browse = new BrowseDialog(chat, () => drawers.close());
 const actions = {
   select: (key) => navigate(() => chat.select(key)),
   close: (key) => navigate(() => chat.close(key)),
@@ -199,7 +202,7 @@ function scheduleRender() {
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
     nickColours.selectConversation(state.active);
-    for (const part of [view, people, channelView, archiveView, composer, log, logPointers, tools, menu]) part.render(state);
+    for (const part of [view, people, channelView, browse, composer, archiveView, log, logPointers, tools, menu]) part.render(state);
     for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
     renderPausedUntil = performance.now() + (performance.now() - startedAt) * RENDER_PAUSE_FACTOR;
   };
@@ -265,7 +268,11 @@ function showLogin({ field, text, account }) {
 
 /** The next person at this browser finds nothing of the last one. */
 function clearIfForgotten() {
-  if (chat.state.nick === '') for (const part of [log, composer, search]) part.clear();
+  if (chat.state.nick !== '') return;
+  for (const part of [log, composer, search]) part.clear();
+  for (const part of [view, people]) part.render(chat.state);
+  for (const element of document.querySelectorAll('[data-chat-content]')) element.replaceChildren();
+  byId('topic-text').value = '';
 }
 
 /** Adapts the login form to the room. */
@@ -307,17 +314,10 @@ function preferences() {
   }
 }
 
-function readChannels(text) {
-  return text
-    .split(/[\s,]+/)
-    .filter(Boolean)
-    .map((name) => (isChannel(name, defaultSupport()) ? name : `#${name}`));
-}
-
 /** The channels in the page's address, as in `…/#rust,#go`. */
 function channelsOfAddress() {
   try {
-    return readChannels(decodeURIComponent(location.hash));
+    return readChannelNames(decodeURIComponent(location.hash));
   } catch {
     return [];
   }
@@ -327,7 +327,7 @@ byId('channels').addEventListener('input', () => (areChannelsSuggested = false))
 byId('enter').addEventListener('submit', (event) => {
   event.preventDefault();
   const nick = byId('nick').value.trim();
-  const channels = readChannels(byId('channels').value);
+  const channels = readChannelNames(byId('channels').value);
   if (nick === '') {
     showLogin({ field: 'nick', text: 'Choose a nick first.' });
     return;
@@ -360,7 +360,7 @@ function startSession(identity) {
   byId('door-error').hidden = true;
   byId('enter-button').disabled = true;
   byId('enter-button').textContent = 'Joining…';
-  const channels = readChannels(byId('channels').value);
+  const channels = readChannelNames(byId('channels').value);
   chat.startSession({ ...identity, channels, suggested: areChannelsSuggested, stays: byId('stay').checked });
   clearIfForgotten();
 }
@@ -393,9 +393,10 @@ byId('sign-out-form').addEventListener('submit', (event) => {
   chat.signOutEverywhere();
 });
 window.addEventListener('storage', (event) => {
-  if (store.noteOtherTab(event)) leave();
+  const reason = store.readSignOutReason(event);
+  if (reason) chat.handleSignOut(reason);
+  else if (store.noteOtherTab(event)) leave();
 });
-byId('open-browse').addEventListener('click', () => dialogs.openChannelList());
 byId('topic').addEventListener('click', () => dialogs.openTopic());
 byId('skip').addEventListener('click', (event) => {
   event.preventDefault();

@@ -8,6 +8,8 @@ const KEY = 'chatroom.session';
  * late, so a tab that saves in such a moment puts the old copy back.
  */
 const STAYING = 'chatroom.staying';
+/** Set and removed at once, so that the other tabs get a `storage` event with the reason for a sign-out. */
+const SIGN_OUT = 'chatroom.sign-out';
 const MAX_STREAMS = 256;
 
 /** The stored record. Its keys are read after an update of the page too: do not rename them. */
@@ -132,6 +134,19 @@ export class SessionStore {
     // If somebody else stays signed in now, this user goes on for as long as the tab is open.
     this.update({ staysAs: '' });
     return newValue === null;
+  }
+
+  /** Tells the user's other tabs why they are about to be signed out. */
+  announceSignOut(reason) {
+    if (!this.#ownCopy()) return;
+    write(this.#device, SIGN_OUT, `${this.record.staysAs} ${reason}`);
+    write(this.#device, SIGN_OUT, null);
+  }
+
+  /** Takes a `storage` event. Returns the reason that another tab of the user has announced, or an empty string. */
+  readSignOutReason({ key, newValue }) {
+    const prefix = `${this.record.staysAs} `;
+    return key === SIGN_OUT && newValue?.startsWith(prefix) ? newValue.slice(prefix.length) : '';
   }
 
   /** Whether there is a session that a new connection can resume. */

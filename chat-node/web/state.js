@@ -22,7 +22,7 @@ import { loadsBacklog, withSummaries } from './unread/summaries.js';
 import { withoutRedacted } from './messages/shown-items.js';
 import { gapItem, mergeHistory, replaceItem } from './timeline.js';
 import { releaseMarker } from './unread/held-marker.js';
-import { afterHistory, markLeft, releaseMarkerIfLoaded } from './unread/unread.js';
+import { afterHistory, markLeft, recount, releaseMarkerIfLoaded } from './unread/unread.js';
 
 export function initialState() {
   return {
@@ -58,7 +58,10 @@ export function networkName(state) {
 
 /** Returns the state after an event. */
 export function reduce(state, event) {
-  return withReadingUpdated(state, withoutIdleArchives(applyEvent(state, event)));
+  const next = applyEvent(state, event);
+  // A channel becomes an idle archive when the user leaves it, or when an event names it.
+  const keys = [state.active, keyOf(event.name ?? event.target ?? '')];
+  return withReadingUpdated(state, withoutIdleArchives(next, keys));
 }
 
 function applyEvent(state, event) {
@@ -75,7 +78,7 @@ function applyEvent(state, event) {
       return withArchive(state, event);
     case 'archiveOpened':
       return select(withArchive(state, event), keyOf(event.name));
-    case 'leftElsewhere':
+    case 'channelsLost':
       return withoutChannels(state, event);
     case 'restored':
       return restore(state, event);
@@ -192,17 +195,13 @@ function withPendingJoins(state, channels) {
   return channels.length > 0 ? select(next, keyOf(channels[0])) : next;
 }
 
-/** Closes channels that will not be joined, but for those with `unsent` messages. Another channel opens instead. */
-function withoutChannels(state, { keys, unsent, now }) {
-  const next = keys.reduce(withoutPendingJoin, state);
-  const closed = keys.filter((key) => !unsent.includes(key));
+/** Closes channels that will not be joined, except the `retained` ones. Another channel opens instead. */
+function withoutChannels(state, { keys, retained }) {
+  const leave = (buffer) => ({ ...releaseMarker(buffer), pendingJoin: false, catchingUp: false });
+  const next = keys.reduce((changed, key) => withBuffer(changed, key, leave), state);
+  const closed = keys.filter((key) => !retained.includes(key));
   const first = conversationOrder(next).find((key) => next.buffers.get(key).pendingJoin) ?? SERVER;
-  const remaining = closed.reduce(close, closed.includes(next.active) ? select(next, first) : next);
-  const temporary = closed.map((key) => state.buffers.get(key)).filter(({ info }) => info?.lifetime === 'temporary');
-  return temporary.reduce((noted, { name }) => {
-    const text = `The temporary channel ${name} was deleted while you were away, or you are no longer a member.`;
-    return addItem(noted, noted.active, { kind: 'info', text, time: now });
-  }, remaining);
+  return closed.reduce(close, closed.includes(next.active) ? select(next, first) : next);
 }
 
 /** Restores the conversations and messages that were saved before a reload. */
@@ -237,7 +236,9 @@ function withHistory(state, { key, messages, mode, gap = '', now }) {
     const isEnd = gap === '' && (mode === 'before' ? items === buffer.items : messages.length === 0);
     const missesAfter = mode === 'latest' ? null : buffer.missesAfter;
     const next = { ...buffer, items, missesAfter, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
-    return withoutOutdated(afterHistory(releaseMarkerIfLoaded(next), isInView(state, key), loadsBacklog(state, key)));
+    const counted = afterHistory(releaseMarkerIfLoaded(next), isInView(state, key), loadsBacklog(state, key));
+    const current = withoutOutdated(counted);
+    return current === counted ? current : recount(current, isInView(state, key));
   });
 }
 

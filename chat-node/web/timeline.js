@@ -59,15 +59,22 @@ function fillGap(items, batch, fresh, gap) {
       .map((item) => item.msgid)
       .filter(Boolean),
   );
-  if (batch.some((item) => before.has(item.msgid))) return items.filter((item) => item.key !== gap);
+  // History no longer has a deleted message, so no batch can reach it.
+  const last = items.findLast((item) => before.has(item.msgid));
+  const passesDeleted = last?.kind === 'deleted' && fresh.length === 0;
+  if (passesDeleted || batch.some((item) => before.has(item.msgid))) return items.filter((item) => item.key !== gap);
   return fresh.length === 0 ? replaceItem(items, gap, { final: true }) : items;
 }
 
 function merge(items, older) {
   const merged = [];
   let next = 0;
-  for (const item of items) {
-    while (next < older.length && isBefore(older[next], item)) merged.push(older[next++]);
+  let storedAt = 0;
+  for (const [at, item] of items.entries()) {
+    // A note has the time of the browser's clock, which may be ahead. It must not pull history past the next stored item.
+    while (storedAt < items.length && (storedAt < at || !items[storedAt].msgid)) storedAt += 1;
+    const belongsHere = (candidate) => isBefore(candidate, item) && isBefore(candidate, items[storedAt] ?? item);
+    while (next < older.length && belongsHere(older[next])) merged.push(older[next++]);
     merged.push(item);
   }
   return [...merged, ...older.slice(next)];

@@ -189,6 +189,11 @@ export interface Buffer {
   restrictsTopic?: boolean;
   /** Whether members without a rank are hidden from each other. */
   isAuditorium?: boolean;
+  isInviteOnly?: boolean;
+  /** Whether the channel, its topic and its members are hidden from non-members. */
+  isSecret?: boolean;
+  /** The server's time of the user's latest JOIN that this page has received. */
+  joinedAt?: number;
   away: string;
   previousAway: string;
   items: Item[];

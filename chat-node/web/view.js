@@ -54,10 +54,10 @@ export class View {
     const buffer = state.buffers.get(state.active);
     const hasChanged = ['buffers', 'active', 'preferences'].some((field) => state[field] !== last?.[field]);
     if (hasChanged || haveProfilesChanged(last, state, () => peerAccounts(state))) {
-      this.#drawTabs(state);
+      const haveTabsChanged = this.#drawTabs(state);
       this.#drawTitle(state, buffer);
       if (state.active !== last?.active) this.#tabs.get(state.active)?.element.scrollIntoView({ block: 'nearest' });
-      this.#pointers.render(state);
+      if (haveTabsChanged) this.#pointers.render(state);
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
     setName(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick, displayNameOf(state, state.account));
@@ -65,6 +65,7 @@ export class View {
     if (state.status !== last?.status) this.#drawStatus(state.status);
   }
 
+  /** Returns whether the list has changed. */
   #drawTabs(state) {
     const order = conversationOrder(state);
     const sections = { server: '', channel: 'Channels', direct: 'Direct messages' };
@@ -94,9 +95,12 @@ export class View {
       ].join(' ');
       wanted.push({ key, stamp, buffer, label, displayName, current, muted });
     }
+    const isDrawn = ({ key, stamp }) => this.#tabs.get(key)?.stamp === stamp;
+    if (wanted.length === this.#tabs.size && wanted.every(isDrawn)) return false;
     const buildHeading = ({ title }) => (title === sections.channel ? this.#folding.buildHeading() : h('h2', {}, title));
     const build = (entry) => (entry.title ? buildHeading(entry) : this.#buildTab(entry));
     reconcile(byId('conversations'), this.#tabs, wanted, build, (tab, entry) => copyTab(build(entry), tab));
+    return true;
   }
 
   #buildTab({ key, buffer, label, displayName, current, muted }) {

@@ -3,6 +3,14 @@
 const SIGNED_OUT_EVERYWHERE = 'You have signed out on all devices';
 
 /**
+ * Returns whether the server's reason for closing a session or refusing a sign-in is that the account is suspended.
+ * @param {string} reason
+ */
+export function isSuspension(reason) {
+  return /^(Closing link: )?Your account is suspended/.test(reason);
+}
+
+/**
  * Returns the message to show in the login form, and the form field it applies to. `isEverywhere` is false if
  * one client of the account may still be signed in: the client that changed the password, which may be
  * another tab of this browser.
@@ -13,6 +21,6 @@ export function explainSignOut(reason) {
   return {
     field: /password/i.test(reason) ? 'password' : '',
     text: `${reason.replace(/^Closing link: |[.\s]+$/g, '')}.`,
-    isEverywhere: reason.includes(SIGNED_OUT_EVERYWHERE),
+    isEverywhere: reason.includes(SIGNED_OUT_EVERYWHERE) || isSuspension(reason),
   };
 }

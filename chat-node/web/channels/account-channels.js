@@ -4,6 +4,7 @@
 
 import { ensureBuffer, keyOf, withBuffer } from '../conversations.js';
 import { isChannel } from '../irc.js';
+import { canCreateKept } from './channel-lifetimes.js';
 
 /** @import { Buffer, Message, State } from '../types.js' */
 
@@ -61,17 +62,18 @@ export class AccountChannels {
 
   /**
    * Completes the channel list of a new session. Returns the keys of channels that have a pending join, but
-   * were neither listed for the account nor requested by the user. Returns no keys if the server's list is
-   * empty, because the room may not store channel lists yet.
+   * were neither listed for the account nor requested by the user. If the server's list is empty, suggested and
+   * temporary channels are still joined, as are all channels in a room that may not store channel lists yet.
    * @param {State} state
    * @returns {string[]}
    */
-  finishList({ buffers }) {
+  finishList(state) {
     const asked = this.#requested;
     this.#requested = new Set();
     this.#retainRejections((key) => this.#listed.has(key));
-    if (this.#listed.size === 0) return [];
-    const pending = [...buffers].filter(([, buffer]) => buffer.pendingJoin).map(([key]) => key);
+    const mustBeListed = (/** @type {Buffer} */ { info }) =>
+      this.#listed.size > 0 || (canCreateKept(state) && info !== undefined && info.lifetime !== 'temporary');
+    const pending = [...state.buffers].filter(([, buffer]) => buffer.pendingJoin && mustBeListed(buffer)).map(([key]) => key);
     return pending.filter((key) => !this.#listed.has(key) && !asked.has(key));
   }
 

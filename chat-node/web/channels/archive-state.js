@@ -36,10 +36,13 @@ export function isUnlistedArchive({ archive, items }) {
 /**
  * Removes the conversations of archived channels that the user no longer views.
  * @param {State} state
+ * @param {string[]} keys The conversations to check.
  * @returns {State}
  */
-export function withoutIdleArchives(state) {
-  const isIdle = (/** @type {[string, Buffer]} */ [key, buffer]) => key !== state.active && isUnlistedArchive(buffer);
-  const conversations = [...state.buffers];
-  return conversations.some(isIdle) ? { ...state, buffers: new Map(conversations.filter((each) => !isIdle(each))) } : state;
+export function withoutIdleArchives(state, keys) {
+  const idle = keys.filter((key) => {
+    const buffer = state.buffers.get(key);
+    return key !== state.active && buffer !== undefined && isUnlistedArchive(buffer);
+  });
+  return idle.length > 0 ? { ...state, buffers: new Map([...state.buffers].filter(([key]) => !idle.includes(key))) } : state;
 }

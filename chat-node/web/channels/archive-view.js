@@ -24,6 +24,7 @@ export class ArchiveView {
   #requestNumber = 0;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #filterTimer;
+  #showsArchive = false;
 
   /**
    * @param {ChatClient} chat
@@ -43,7 +44,10 @@ export class ArchiveView {
     byId('archived-reopen').addEventListener('click', () => chat.archives.reopen(this.#buffer.name));
   }
 
-  /** @param {State} state */
+  /**
+   * Must be called after the message field has been drawn.
+   * @param {State} state
+   */
   render({ isOperator }) {
     const { archive, info } = this.#buffer;
     const details = archive?.details;
@@ -52,6 +56,9 @@ export class ArchiveView {
     setText(byId('archived-text'), details ? describeArchive(details) : '');
     byId('archive-section').hidden = info?.lifetime === 'declared';
     byId('channel-archive').hidden = !this.#chat.hasRank('o') && !isOperator;
+    // Archiving hides the message field and the channel's settings, and reopening hides its own button.
+    if (Boolean(archive) !== this.#showsArchive && isFocusLost()) byId(archive ? 'log' : 'say').focus();
+    this.#showsArchive = Boolean(archive);
   }
 
   get #buffer() {
@@ -63,6 +70,7 @@ export class ArchiveView {
     const problem = await this.#chat.archives.archive(this.#buffer.name);
     setError('channel-error', problem);
     if (problem !== '') return;
+    dialogById('channel-dialog').close();
     this.#closeDrawers();
     byId('log').focus();
   }
@@ -124,6 +132,11 @@ export class ArchiveView {
     );
     return h('li', {}, button);
   }
+}
+
+/** Returns whether no visible element has the focus. */
+function isFocusLost() {
+  return document.activeElement === document.body || !document.activeElement?.getClientRects().length;
 }
 
 /** @param {ArchivedChannel} channel */

@@ -4,7 +4,7 @@ import { SERVER, keyOf } from '../conversations.js';
 import { explainError, NOT_ANSWERED } from '../error-texts.js';
 import { plainText } from '../formatting.js';
 
-/** @import { ArchivedChannel, Line, Session } from '../types.js' */
+/** @import { Answer, ArchivedChannel, Batch, Line, Refusal, Session } from '../types.js' */
 /** @import { HistoryLoader } from '../history/history-loader.js' */
 /** @typedef {{ channels: ArchivedChannel[], total: number, problem: string }} ArchivePage */
 
@@ -37,6 +37,22 @@ export class Archives {
    */
   list(filter, offset) {
     return this.#request(filter === '' ? [String(offset)] : [String(offset), filter]);
+  }
+
+  /**
+   * Returns a page with one channel, or an empty page unless the channel is archived and the user may read it.
+   * @param {string} name
+   * @returns {Promise<ArchivePage>}
+   */
+  describe(name) {
+    const { request, isOnline } = this.#session;
+    if (!isOnline()) return Promise.resolve(readPage(NOT_ANSWERED));
+    return new Promise((resolve) => {
+      /** @type {Answer} */
+      const answer = (refusal, batch) => resolve(readPage(refusal, batch));
+      // A background request, so that many of them leave part of the rate limit to the user.
+      request({ command: 'ARCHIVES', params: [name] }, SERVER, { answer });
+    });
   }
 
   /**
@@ -80,16 +96,40 @@ export class Archives {
   /**
    * Handles the notice that one of the user's channels was archived.
    * @param {Line} line
+   * @param {{ isReplayed: boolean }} delivery
    */
-  noteArchived({ params: [, , name = '', text = ''] }) {
-    const { state, dispatch, note, now, store } = this.#session;
-    const isInBackground = state().active !== keyOf(name);
-    const hasUnreadMention = isInBackground && Boolean(state().buffers.get(keyOf(name))?.mentions);
-    const hasDraft = isInBackground && new Map(store.record.drafts?.texts).has(keyOf(name));
-    dispatch({ type: 'archived', name });
+  noteArchived({ params: [, , name = '', text = ''] }, { isReplayed }) {
+    const { dispatch, now } = this.#session;
+    this.#markArchived(name, { wasAway: isReplayed });
+    dispatch({ type: 'note', key: SERVER, kind: 'info', text, now: now() });
+  }
+
+  /**
+   * Handles a channel of the user's previous session that turns out to be archived.
+   * @param {string} name
+   * @param {ArchivedChannel} [details]
+   */
+  noteArchivedWhileAway(name, details) {
+    const { state, dispatch, now } = this.#session;
+    this.#markArchived(name, { wasAway: true, details });
+    if (state().active === keyOf(name)) this.#history.loadLatest(keyOf(name));
+    if (state().active !== SERVER) dispatch({ type: 'note', key: SERVER, kind: 'info', text: describeMissed(name), now: now() });
+  }
+
+  /**
+   * Marks a channel as archived. Unless it is open, it leaves the list, and a note points to what the user would miss.
+   * @param {string} name
+   * @param {{ wasAway: boolean, details?: ArchivedChannel }} options
+   */
+  #markArchived(name, { wasAway, details }) {
+    const { state, dispatch, note, store } = this.#session;
+    const hasUnreadMention = Boolean(state().buffers.get(keyOf(name))?.mentions);
+    const hasDraft = new Map(store.record.drafts?.texts).has(keyOf(name));
+    dispatch({ type: 'archived', name, details });
+    if (state().active === keyOf(name)) return;
     if (hasUnreadMention) note('info', `${name} was archived with unread messages for you. To read them, type /join ${name}`);
     if (hasDraft) note('info', `${name} was archived with your unsent draft. To copy it, type /join ${name}`);
-    dispatch({ type: 'note', key: SERVER, kind: 'info', text, now: now() });
+    if (wasAway && !hasUnreadMention && !hasDraft) note('info', describeMissed(name));
   }
 
   /**
@@ -99,7 +139,7 @@ export class Archives {
    */
   async noteJoinRefused(name, { isRequested }) {
     const { state, dispatch, note } = this.#session;
-    if (!isRequested && state().active !== keyOf(name)) return dispatch({ type: 'archived', name });
+    if (!isRequested && state().active !== keyOf(name)) return this.noteArchivedWhileAway(name);
     dispatch({ type: 'joinCancelled', key: keyOf(name) });
     const problem = await this.open(name);
     if (problem) note('error', problem);
@@ -143,8 +183,7 @@ export class Archives {
    */
   async #request(params) {
     const { refusal, batch } = await this.#session.askAsync({ command: 'ARCHIVES', params });
-    const problem = refusal?.code === ERR_UNKNOWNCOMMAND ? UNSUPPORTED : (refusal?.text ?? '');
-    return { channels: batch?.messages.map(readArchive) ?? [], total: Number(batch?.target ?? 0), problem };
+    return readPage(refusal, batch);
   }
 
   /**
@@ -157,6 +196,21 @@ export class Archives {
     if (!response) return NOT_ANSWERED.text;
     return explainError(response)?.text ?? plainText(response.params.at(-1) ?? '');
   }
+}
+
+/** @param {string} name */
+function describeMissed(name) {
+  return `${name} was archived while you were away. To read it, type /join ${name}`;
+}
+
+/**
+ * @param {Refusal | null} refusal
+ * @param {Batch} [batch]
+ * @returns {ArchivePage}
+ */
+function readPage(refusal, batch) {
+  const problem = refusal?.code === ERR_UNKNOWNCOMMAND ? UNSUPPORTED : (refusal?.text ?? '');
+  return { channels: batch?.messages.map(readArchive) ?? [], total: Number(batch?.target ?? 0), problem };
 }
 
 /**

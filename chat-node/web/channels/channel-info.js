@@ -34,7 +34,8 @@ export function reduceChannelInfo(state, { params: [name = '', lifetime, maxAge,
   if (!previous || previous.created === created) return next;
   const cause = previous.lifetime === 'temporary' ? 'was temporary, and was deleted' : 'was deleted';
   const text = `This is a new channel. The earlier ${name} ${cause} with its messages while you were away.`;
-  return addItem(next, key, { kind: 'error', text, time });
+  const warning = state.buffers.get(key)?.isInviteOnly ? ' The new channel may be public. Check its settings before you write.' : '';
+  return addItem(next, key, { kind: 'error', text: text + warning, time });
 }
 
 /**

@@ -1,13 +1,14 @@
-// Shows how long the open channel and its messages last: the notice above a temporary channel, and the dialog
-// with the channel's details.
+// Shows the properties of the open channel: the notice above a temporary channel, the lock of a private one, and the
+// dialog with its details and settings.
 
 import { setText } from '../dom.js';
 import { byId, dialogById, fieldById, setError } from '../elements.js';
-import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, describeRetention, formatDuration } from './channel-info.js';
+import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, describeRetention, formatDuration, offlineMembers } from './channel-info.js';
+import { PRIVATE_MODES, hasModes } from './channel-modes.js';
 import { AUDITORIUM_MODE } from './on-demand-members.js';
 
 /** @import { ChatClient } from '../chat-client.js' */
-/** @import { Buffer, ChannelInfo, State } from '../types.js' */
+/** @import { Buffer, ChannelInfo, Refusal, State } from '../types.js' */
 
 /** @type {Record<string, { title: string, text: string } | undefined>} */
 const LIFETIMES = {
@@ -17,12 +18,14 @@ const LIFETIMES = {
   declared: { title: 'Permanent channel', text: 'It is part of this server’s configuration.' },
 };
 
-/** @type {{ id: string, mode: string, field: keyof Buffer }[]} */
 const MODE_CHECKBOXES = [
-  { id: 'restrict-broadcasts', mode: RESTRICT_BROADCASTS_MODE, field: 'restrictsBroadcasts' },
-  { id: 'restrict-topic', mode: RESTRICT_TOPIC_MODE, field: 'restrictsTopic' },
-  { id: 'auditorium', mode: AUDITORIUM_MODE, field: 'isAuditorium' },
+  { id: 'channel-private', modes: PRIVATE_MODES },
+  { id: 'restrict-broadcasts', modes: RESTRICT_BROADCASTS_MODE },
+  { id: 'restrict-topic', modes: RESTRICT_TOPIC_MODE },
+  { id: 'auditorium', modes: AUDITORIUM_MODE },
 ];
+/** Maximum number of offline members that one click invites. */
+const MAX_REINVITED_MEMBERS = 50;
 
 export class ChannelView {
   #chat;
@@ -31,6 +34,8 @@ export class ChannelView {
   #dismissed = new Set();
   /** @type {Set<string>} IDs of the checkboxes whose change awaits the server's response. Rendering skips them. */
   #pendingChanges = new Set();
+  /** @type {string[]} The members who were offline when the user made the channel private, and so cannot return. */
+  #lockedOut = [];
 
   /**
    * @param {ChatClient} chat
@@ -40,6 +45,7 @@ export class ChannelView {
     this.#chat = chat;
     byId('open-channel').addEventListener('click', () => {
       setError('channel-error', '');
+      this.#setLockedOut([]);
       this.#dialog.showModal();
     });
     byId('temporary-dismiss').addEventListener('click', () => {
@@ -50,11 +56,13 @@ export class ChannelView {
     for (const id of ['temporary-keep', 'channel-keep']) {
       byId(id).addEventListener('click', () => {
         this.#dialog.close();
+        if (id === 'temporary-keep') byId('log').focus();
         if (chat.hasAccount) chat.lifetimes.keep(this.#buffer.name);
         else openSignIn();
       });
     }
-    for (const { id, mode } of MODE_CHECKBOXES) byId(id).addEventListener('change', () => this.#changeMode(id, mode));
+    for (const { id, modes } of MODE_CHECKBOXES) byId(id).addEventListener('change', () => this.#changeModes(id, modes));
+    byId('locked-out-invite').addEventListener('click', () => this.#inviteLockedOut());
   }
 
   /** @param {State} state */
@@ -64,6 +72,7 @@ export class ChannelView {
     const isTemporary = info?.lifetime === 'temporary';
     byId('temporary').hidden = !isTemporary || this.#dismissed.has(buffer.id);
     byId('open-channel').hidden = !info;
+    byId('private-mark').hidden = !buffer.joined || !hasModes(buffer, PRIVATE_MODES);
     if (!info) return this.#dialog.close();
 
     const { title, text } = LIFETIMES[info.lifetime] ?? { title: 'Channel', text: '' };
@@ -78,12 +87,13 @@ export class ChannelView {
     setText(byId('channel-title'), `About ${buffer.name}`);
     setText(byId('channel-lifetime'), title);
     setText(byId('channel-retention'), describeRetention(info));
+    setText(byId('channel-private-hint'), describeAccess(buffer));
     byId('broadcasts-section').hidden = !('chatroom.dev/NOTIFY' in state.support);
     byId('auditorium-section').hidden = !state.support.CHANMODES?.includes(AUDITORIUM_MODE);
-    for (const { id, field } of MODE_CHECKBOXES) {
+    for (const { id, modes } of MODE_CHECKBOXES) {
       const checkbox = fieldById(id);
       checkbox.disabled = !this.#chat.hasRank('o');
-      if (!this.#pendingChanges.has(id)) checkbox.checked = Boolean(buffer[field]);
+      if (!this.#pendingChanges.has(id)) checkbox.checked = hasModes(buffer, modes);
     }
   }
 
@@ -99,18 +109,50 @@ export class ChannelView {
   }
 
   /**
-   * @param {string} id The ID of the mode's checkbox.
-   * @param {string} mode
+   * @param {string} id The ID of the modes' checkbox.
+   * @param {string} modes
    */
-  #changeMode(id, mode) {
+  #changeModes(id, modes) {
     this.#pendingChanges.add(id);
-    const change = `${fieldById(id).checked ? '+' : '-'}${mode}`;
-    this.#chat.changeMode(change, (/** @type {{ text: string } | null} */ refusal) => {
+    const { checked } = fieldById(id);
+    const locksOut = checked && !this.#buffer.isInviteOnly;
+    this.#chat.changeMode(`${checked ? '+' : '-'}${modes}`, (/** @type {{ text: string } | null} */ refusal) => {
       this.#pendingChanges.delete(id);
       setError('channel-error', refusal?.text ?? '');
       if (refusal) this.render(this.#chat.state);
+      else if (modes === PRIVATE_MODES) this.#setLockedOut(locksOut ? offlineMembers(this.#buffer) : []);
     });
   }
+
+  /** @param {string[]} accounts */
+  #setLockedOut(accounts) {
+    this.#lockedOut = accounts;
+    const names = accounts.slice(0, MAX_REINVITED_MEMBERS).join(', ');
+    setText(byId('locked-out-text'), names && `These members are offline, and need an invitation to return: ${names}`);
+    byId('locked-out-invite').hidden = names === '';
+  }
+
+  /** Invites the listed members. This is not automatic, because an invitation overrides a ban. */
+  async #inviteLockedOut() {
+    const accounts = this.#lockedOut.slice(0, MAX_REINVITED_MEMBERS);
+    this.#setLockedOut(this.#lockedOut.slice(MAX_REINVITED_MEMBERS));
+    byId('channel-private').focus();
+    const invite = (/** @type {string} */ account) => this.#chat.session.askAsync({ command: 'INVITE', params: [account, this.#buffer.name] });
+    /** @type {{ refusal: Refusal | null }[]} */
+    const responses = await Promise.all(accounts.map(invite));
+    setError('channel-error', [...new Set(responses.flatMap(({ refusal }) => refusal?.text ?? []))].join(' '));
+    this.#setLockedOut([...this.#lockedOut, ...accounts.filter((_, index) => responses[index].refusal?.temporary)]);
+  }
+}
+
+/** @param {Buffer} buffer */
+function describeAccess({ isInviteOnly, isSecret }) {
+  if (isInviteOnly && isSecret) {
+    return 'Only invited people can join, and only members see its topic and people. If it becomes public, everybody can read its earlier messages too.';
+  }
+  if (isInviteOnly) return 'Only invited people can join, but everybody can see its topic and people.';
+  if (isSecret) return 'It is not listed, but people who know its name need no invitation.';
+  return 'It is public now. A private channel needs an invitation, and hides its topic and people. Those who are here stay.';
 }
 
 /** @param {ChannelInfo} info */

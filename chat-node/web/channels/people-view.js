@@ -34,7 +34,7 @@ export class PeopleView {
 
   /**
    * @param {ChatClient} chat
-   * @param {{ choosePerson(nick: string): void, openDirect(nick: string): void }} actions
+   * @param {{ choosePerson(nick: string): void }} actions
    */
   constructor(chat, actions) {
     this.#chat = chat;
@@ -166,7 +166,7 @@ export class PeopleView {
         'data-nick': nick,
         title: isSelf ? 'This is you' : `Write to ${nick}`,
         disabled: isSelf,
-        onclick: () => (isOffline ? this.#actions.openDirect(nick) : this.#actions.choosePerson(nick)),
+        onclick: () => this.#actions.choosePerson(nick),
       },
       h('span', { class: 'person-sign', 'aria-hidden': 'true' }, rank?.prefix ?? ''),
       h('span', { class: `person-nick ${tint(nick)}` }, nameNode(nick, displayName)),

@@ -9,7 +9,7 @@ import { isMsgid } from '../messages/message-links.js';
 import { findMessage, shownItems } from '../messages/shown-items.js';
 import { MAX_LOADED_ITEMS } from '../timeline.js';
 import { hasServerCounts } from '../unread/summaries.js';
-import { isCounted, latestContiguousHistory, unreadMessages } from '../unread/unread.js';
+import { exceedsSummary, isCounted, latestContiguousHistory, unreadMessages } from '../unread/unread.js';
 import { visibleItems } from './excerpt.js';
 import { loadLaterChanges } from './later-changes.js';
 
@@ -295,9 +295,10 @@ function lacksLatest({ catchingUp, reloading, archive, items }) {
 
 /**
  * Returns whether a conversation in the background needs no further history: the server has counted its unread
- * messages, and a notification would have a message to show.
+ * messages, no message from before a gap contradicts that count, and a notification would have a message to show.
  * @param {Buffer} buffer
  */
 function hasEnoughForSummary(buffer) {
+  if (exceedsSummary(buffer) && latestContiguousHistory(buffer).gap) return false;
   return buffer.summary !== null && (buffer.mentions === 0 || unreadMessages(buffer).some(({ isForUser }) => isForUser));
 }

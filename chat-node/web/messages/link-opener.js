@@ -62,7 +62,7 @@ export class LinkOpener {
    */
   async openInArchive(name, msgid) {
     if (!(await this.#chat.archives.open(name))) this.#jumpWhenLoaded(msgid);
-    else if (this.#session.isOnline()) this.#session.note('error', `You are no longer in ${name}. Join it to read this message.`);
+    else if (this.#session.isOnline()) this.#session.note('error', describeInaccessible(name));
     else this.#session.note('error', NOT_ANSWERED.text);
   }
 
@@ -106,9 +106,7 @@ export class LinkOpener {
     const lookup = await askAsync({ command: 'TOPIC', params: [name] });
     if (!isJoined()) {
       if (lookup.refusal?.temporary) return lookup.refusal.text;
-      if (lookup.refusal?.code === ERR_NOSUCHCHANNEL) {
-        return `${name} no longer exists, or is secret. If it is secret, join it and open the link again.`;
-      }
+      if (lookup.refusal?.code === ERR_NOSUCHCHANNEL) return describeInaccessible(name);
       const { refusal } = await askAsync(joinLines(state(), [name])[0]);
       if (refusal?.code === CHANNEL_ARCHIVED) return this.#chat.archives.open(name);
       if (refusal) return refusal.text;
@@ -141,4 +139,12 @@ export class LinkOpener {
     this.#session.dispatch({ type: 'excerptLeft' });
     this.#session.note('error', `The linked message cannot be opened. ${problem}`);
   }
+}
+
+/**
+ * Explains a channel that the server hides from the user. The server does not reveal which cause applies.
+ * @param {string} name
+ */
+function describeInaccessible(name) {
+  return `${name} no longer exists, or only its members can read it. Ask one of them for an invitation, and accept it first.`;
 }

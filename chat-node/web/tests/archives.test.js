@@ -152,3 +152,10 @@ test('every member may set the topic of a channel that this page has created', (
   }
   assert.deepEqual(page.sent('MODE').map(({ params }) => params), [['#new', '-t']]);
 });
+
+test('a search result in an archive that the user can no longer read does not advise joining', async () => {
+  const page = inChannels('#team');
+  page.chat.showMessage('#inc', '1.0-5');
+  await describeArchive(page);
+  assert.match(page.texts('#team').at(-1), /only its members can read it\. Ask one of them/);
+});

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 
 import { describeRetention, offlineMembers } from '../channels/channel-info.js';
 import { completions } from '../completion.js';
@@ -62,8 +63,10 @@ test('the user is told once that a channel was deleted and created again', () =>
   assert.deepEqual(warnings, [0, 1, 0]);
 });
 
-test('a deleted temporary channel does not vanish silently from the list', () => {
+test('a deleted temporary channel does not vanish silently from the list', async () => {
   const tab = nextTab(inChannel('temporary'), { listed: ['#team'] });
+  tab.deliver(`@label=${tab.sent('ARCHIVES')[0].tags.label} :s BATCH +b chatroom.dev/archives 0`, ':s BATCH -b');
+  await setImmediate();
   assert.match(tab.texts('#team').join(), /The temporary channel #inc was deleted/);
 });
 

@@ -34,3 +34,24 @@ test('another account gets a connection of its own, without a token of the first
     ['PASS other'],
   );
 });
+
+const SUSPENDED = 'Your account is suspended: ask an administrator';
+
+test('a suspension leaves nothing for the next tab', () => {
+  assert.ok(!new FakePage(signedOut(SUSPENDED).device).store.knowsUser);
+});
+
+for (const refusal of [':s 464 ann :', ':s 465 ann :', ':s 904 ann :', 'ERROR :Closing link: ']) {
+  test(`a page that learns of a suspension from “${refusal}” says so, forgets the chat and stops connecting`, () => {
+    const page = new FakePage();
+    page.signIn({ channels: ['#c'] });
+    page.reconnect();
+    page.server.socket.accept();
+    page.deliver(refusal + SUSPENDED);
+    const attempts = page.server.sockets.length;
+    page.chat.checkConnection();
+    page.server.advance(120_000);
+    assert.deepEqual(page.logins, [{ account: 'ann', field: '', text: `${SUSPENDED}.` }]);
+    assert.deepEqual([page.buffer('#c'), page.server.sockets.length], [undefined, attempts]);
+  });
+}

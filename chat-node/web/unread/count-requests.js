@@ -6,7 +6,7 @@ import { byteLength } from '../irc.js';
 import { joinParameters } from '../labeled-requests.js';
 import { atHeldMarker } from './held-marker.js';
 import { hasServerCounts, isSummaryOutdated, readSummary } from './summaries.js';
-import { MAX_UNREAD, readTime } from './unread.js';
+import { MAX_UNREAD, exceedsSummary, readTime } from './unread.js';
 
 /** @import { Buffer, Line, Session } from '../types.js' */
 /** @import { LazyLoader } from '../history/lazy-loader.js' */
@@ -181,6 +181,7 @@ export class CountRequests {
       const mayNotify = full?.notifies && buffer.mentions > 0 && buffer.level !== 'none';
       // A direct conversation is always loaded, because its messages identify the peer's account.
       if (hasNewMessages && (mayNotify || buffer.kind === 'direct')) this.#loader.enqueue(key);
+      if (full && exceedsSummary(buffer)) this.#loader.enqueue(key);
       if (summary.isPartial && !mayRepeat && summary.unread <= MAX_UNREAD) this.#loader.enqueue(key, { replacesSummary: true });
     }
 

@@ -13,8 +13,8 @@ export class SidebarPointers {
   #list = byId('conversations');
   /** @type {Waiting[]} In the order of the sidebar. */
   #waiting = [];
-  /** @type {State | undefined} */
-  #drawnState;
+  /** The waiting conversations and the order of the tabs when `render` last measured them. */
+  #drawnLayout = '';
   #listHeight = 0;
 
   /** @param {(key: string) => void} select */
@@ -27,13 +27,10 @@ export class SidebarPointers {
   }
 
   /**
-   * Must be called after the list has been drawn.
+   * Must be called after the list has changed.
    * @param {State} state
    */
   render(state) {
-    const last = this.#drawnState;
-    this.#drawnState = state;
-    if (state.buffers === last?.buffers && state.active === last.active) return;
     const previous = this.#waiting;
     this.#waiting = conversationOrder(state).flatMap((/** @type {string} */ key) => {
       const buffer = state.buffers.get(key);
@@ -48,7 +45,11 @@ export class SidebarPointers {
     // Only a conversation's first message is announced, so that an alert storm does not talk over everything else.
     const added = others.filter(({ key }) => !previous.some((known) => known.key === key));
     if (added.length > 0 || others.length === 0) setText(byId('mention-status'), describe(added));
-    this.drawEdges();
+    // Measuring forces a layout, which a changed unread count does not need.
+    const keys = this.#waiting.length > 0 ? [...this.#list.querySelectorAll('.tab-name')].map((tab) => tab.getAttribute('data-key')) : [];
+    const layout = JSON.stringify([this.#waiting, keys]);
+    if (layout !== this.#drawnLayout) this.drawEdges();
+    this.#drawnLayout = layout;
   }
 
   /** Updates the pointers at the edges. Must be called when the positions in the list have changed. */

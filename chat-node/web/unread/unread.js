@@ -1,13 +1,13 @@
 // Applies the notification rule to a conversation's items: computes the unread counts, the highlights and the
 // position of the “New” divider. Pure functions.
 
-import { shownItems } from '../messages/shown-items.js';
+import { redactedIds, shownItems } from '../messages/shown-items.js';
 import { badgeLevel, canBeUnread, classify, highlights } from '../notifications/notification-rule.js';
 import { lastMessageTime } from '../read-markers.js';
 import { atHeldMarker, releaseMarker } from './held-marker.js';
 
 /** @import { MessageFacts, Version } from '../notifications/notification-rule.js' */
-/** @import { Buffer, Excerpt, Item, Shown } from '../types.js' */
+/** @import { Buffer, Excerpt, Item, Shown, Summary } from '../types.js' */
 
 /**
  * Maximum unread count. Loading history back to the read marker stops beyond this count, or at
@@ -102,7 +102,7 @@ export function unreadLabel({ unread, moreUnread }) {
 export function recount(buffer, isShown) {
   if (isShown) return markRead(buffer);
   const messages = unreadMessages(buffer);
-  const { summary, kind, level } = buffer;
+  const { summary } = buffer;
   if (!summary || summary.until <= (buffer.readUpTo ?? 0)) {
     const moreUnread = buffer.moreUnread && mayHaveUnloadedUnread(buffer, readTime(buffer));
     return { ...buffer, ...countMessages(messages), moreUnread };
@@ -110,13 +110,30 @@ export function recount(buffer, isShown) {
   // The server's counts include the loaded messages up to `until`, except for what only a connected client receives.
   const covered = countMessages(messages.filter(({ time }) => time <= summary.until));
   const later = countMessages(messages.filter(({ time }) => time > summary.until));
-  const forUser = badgeLevel(kind, level) === 'all' ? summary.unread - summary.automatic : summary.addressing;
   return {
     ...buffer,
     unread: Math.max(summary.unread, covered.unread) + later.unread,
-    mentions: Math.max(forUser, covered.mentions) + later.mentions,
+    mentions: Math.max(countForUser(buffer, summary), covered.mentions) + later.mentions,
     moreUnread: summary.isPartial,
   };
+}
+
+/**
+ * Returns whether the page counts more than the server does. The loaded messages may then have been deleted or corrected
+ * while the page was disconnected, which only history can tell.
+ * @param {Buffer} buffer
+ */
+export function exceedsSummary(buffer) {
+  const { summary, unread, mentions } = buffer;
+  return summary !== null && !summary.isPartial && (unread > summary.unread || mentions > countForUser(buffer, summary));
+}
+
+/**
+ * @param {Buffer} buffer
+ * @param {Summary} summary
+ */
+function countForUser({ kind, level }, { unread, automatic, addressing }) {
+  return badgeLevel(kind, level) === 'all' ? unread - automatic : addressing;
 }
 
 /** @param {{ isForUser: boolean }[]} messages */
@@ -212,7 +229,9 @@ export function afterHistory(buffer, isShown, mayContinue) {
   const shownMarker = catchingUp || unread > 0 ? since : null;
   const marker = isShown ? shownMarker : buffer.marker;
   const summary = hasMore ? buffer.summary : null;
-  return recount({ ...buffer, catchingUp, marker, summary, moreUnread: hasMore && !catchingUp }, isShown);
+  const deleted = redactedIds(buffer.items);
+  const mentionIds = buffer.mentionIds.filter((msgid) => !deleted.has(msgid));
+  return recount({ ...buffer, catchingUp, marker, summary, mentionIds, moreUnread: hasMore && !catchingUp }, isShown);
 }
 
 /**

@@ -26,12 +26,12 @@ export async function registered(world, nick, channel) {
 }
 
 /** Signs in with a fresh browser. Without `channels`, the form's suggested channels are left unchanged. */
-export async function signIn(world, nick, { channels, address = world.node.address } = {}) {
-  const person = await world.person(nick);
+export async function signIn(world, nick, { channels, address = world.node.address, display } = {}) {
+  const person = await world.person(nick, display);
   await person.visit(address);
   await person.page.write('#nick', nick);
   if (channels) await person.page.write('#channels', channels);
-  await person.page.click('#more summary');
+  if (!(await person.page.ask(() => document.getElementById('more').open))) await person.page.click('#more summary');
   await submitPassword(person, PASSWORD);
   return person;
 }

@@ -41,6 +41,16 @@ export class ChatNode {
     return parse(this.#addresses.irc);
   }
 
+  /** URL of the admin API. Undefined until `start` has reserved the addresses. */
+  get adminAddress() {
+    return this.#addresses ? `http://${this.#addresses.admin}/` : undefined;
+  }
+
+  /** The lines of its audit log. */
+  get auditLines() {
+    return this.#log.split('\n').slice(0, -1).filter((line) => line.includes(' log=audit '));
+  }
+
   /** The last lines of its log. */
   get log() {
     return this.#log.split('\n').slice(-LOG_LINES).join('\n');

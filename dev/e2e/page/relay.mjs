@@ -6,6 +6,7 @@ export class Relay {
   #server;
   #links = new Set();
   #silent = false;
+  #isBlocked = false;
   /** The starts of the requests that will get no response, once each. */
   #requestsToSwallow = [];
 
@@ -19,7 +20,7 @@ export class Relay {
   }
 
   constructor(address) {
-    this.#server = net.createServer((near) => this.#join(near, net.connect(address)));
+    this.#server = net.createServer((near) => (this.#isBlocked ? near.destroy() : this.#join(near, net.connect(address))));
   }
 
   get address() {
@@ -46,6 +47,16 @@ export class Relay {
   cut() {
     this.#silent = false;
     for (const link of this.#links) link.end();
+  }
+
+  /** Closes all connections, and also new ones until `unblock`. */
+  block() {
+    this.#isBlocked = true;
+    this.cut();
+  }
+
+  unblock() {
+    this.#isBlocked = false;
   }
 
   close() {

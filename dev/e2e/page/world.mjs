@@ -1,10 +1,12 @@
 // The environment of one scenario: a chat node, users of the page, IRC clients, relays and
 // screenshots. `close` ends all of it.
 
+import fs from 'node:fs';
 import path from 'node:path';
 
 import { ChatNode } from './chat-node.mjs';
 import { IrcClient } from './irc-client.mjs';
+import { Irssi } from './irssi.mjs';
 import { Person } from './person.mjs';
 import { Relay } from './relay.mjs';
 
@@ -15,12 +17,22 @@ export class World {
   #people = [];
   #guests = [];
   #relays = [];
+  #program;
+  #nodes = [];
+  #irssis = [];
 
   constructor({ browser, program, screenshots, scenario }) {
     this.#browser = browser;
     this.#screenshots = screenshots;
     this.#scenario = scenario;
-    this.node = new ChatNode(program);
+    this.#program = program;
+    this.node = this.addNode();
+  }
+
+  /** A further chat node, not started yet. */
+  addNode() {
+    this.#nodes.push(new ChatNode(this.#program));
+    return this.#nodes.at(-1);
   }
 
   /** A user with a browser page, not logged in yet. `display` is passed to `Page.prepare`. */
@@ -66,9 +78,15 @@ export class World {
     return guest;
   }
 
-  /** A relay to the node's page that can drop data and close connections. */
-  async relay() {
-    const relay = await Relay.to(this.node.web);
+  /** A running irssi. The arguments are those of `Irssi`. */
+  irssi(address, identity) {
+    this.#irssis.push(new Irssi(address, identity));
+    return this.#irssis.at(-1);
+  }
+
+  /** A relay that can drop data and close connections. By default, it leads to the node's page. */
+  async relay(address = this.node.web) {
+    const relay = await Relay.to(address);
     this.#relays.push(relay);
     return relay;
   }
@@ -84,6 +102,11 @@ export class World {
     if (this.#screenshots) await person.page.screenshot(path.join(this.#screenshots, `${this.#scenario}-${name}.png`));
   }
 
+  /** Saves lines of text beside the screenshots. */
+  saveLines(name, lines) {
+    if (this.#screenshots) fs.writeFileSync(path.join(this.#screenshots, `${this.#scenario}-${name}.log`), `${lines.join('\n')}\n`);
+  }
+
   async pictureAll(name) {
     for (const person of this.#people) await this.picture(person, `${name}-${person.nick}`).catch(() => {});
   }
@@ -97,6 +120,6 @@ export class World {
     for (const guest of this.#guests) guest.close();
     for (const relay of this.#relays) relay.close();
     for (const { page } of this.#people) await page.close().catch(() => {});
-    await this.node.close();
+    for (const program of [...this.#irssis, ...this.#nodes]) await program.close();
   }
 }

@@ -37,7 +37,7 @@ async function onDesk(world) {
     page,
     'the room',
     'Leave the chat',
-    'Join a channel',
+    'Join or create a channel',
     'Go to a conversation',
     `Leave ${CHANNEL}`,
     'Set a topic',
@@ -51,7 +51,7 @@ async function onDesk(world) {
 
   await page.click('#open-browse');
   await page.until('the channels are listed', () => document.querySelector('#browse-list button'));
-  await holds(page, 'the list of channels', 'Join a channel', 'Channel', 'Close', 'Join');
+  await holds(page, 'the list of channels', 'Join or create a channel', 'Channel', 'Close', 'Join');
   await closed(page, 'browse');
   await page.press('k');
   await page.until('the switcher has choices', () => document.querySelector('#switcher-options [role=option]'));

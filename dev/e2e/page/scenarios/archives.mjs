@@ -1,7 +1,7 @@
 // Tests closing an incident: archiving its channel, finding it again, and reopening it.
 
 import { registered, signIn } from '../account.mjs';
-import { becomes, hasDraft, isInView, reads, settle, withoutRateLimit } from '../messages.mjs';
+import { becomes, hasDraft, hasFocus, isInView, reads, settle, withoutRateLimit } from '../messages.mjs';
 import { review } from '../review.mjs';
 
 /** More than the 50 channels of one page. */
@@ -41,6 +41,7 @@ export const archives = {
     await ben.hears(/PART #outage :Archived by ada/);
     await reads(ada, '#archived:not([hidden]) #archived-reopen:not([hidden])', 'Reopen');
     await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby');
+    await hasFocus(ada, '#log');
     await page.click('#say');
     await page.press('Enter');
     await page.reload();
@@ -50,7 +51,12 @@ export const archives = {
     await review(world, ada, 'archived');
     await page.click('#archived-reopen');
     await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby', 'outage');
+    await hasFocus(ada, '#say');
     await ada.say('it is back');
+    await ada.say('/archive');
+    await hasFocus(ada, '#log');
+    await page.click('#archived-reopen');
+    await hasFocus(ada, '#say');
 
     await ada.say('/search fault3x');
     await page.click('#search-results .hit');

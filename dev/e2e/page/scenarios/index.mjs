@@ -2,6 +2,7 @@
 // screenshots, a `title`, and `play(world)`, which runs it. A scenario runs in Chromium unless its `browser` is
 // `firefox`.
 
+import * as absence from './absence.mjs';
 import * as accessibility from './accessibility.mjs';
 import * as accountChannels from './account-channels.mjs';
 import * as accountForms from './account-forms.mjs';
@@ -35,6 +36,7 @@ import * as peace from './peace.mjs';
 import * as people from './people.mjs';
 import * as phone from './phone.mjs';
 import * as policy from './policy.mjs';
+import * as privateChannels from './private-channels.mjs';
 import * as proxy from './proxy.mjs';
 import * as push from './push.mjs';
 import * as receipts from './receipts.mjs';
@@ -75,6 +77,8 @@ export const scenarios = [
   keptChannels.phone,
   keptChannels.limit,
   archives,
+  absence,
+  privateChannels,
   tomorrow.guests,
   tomorrow.accounts,
   accountChannels.everyDevice,

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use chat_state::command::QuitCause;
+use chat_state::{command::QuitCause, outcome::Refusal};
 
 /// A WebSocket close code (RFC 6455 section 7.4). It tells a client whether and when to reconnect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +82,13 @@ pub enum CloseReason {
     /// account without a token.
     ProviderRequired,
     AccountLocked,
+    AccountSuspended,
+    /// The identity provider issued the token before its user was signed out, suspended or deleted.
+    TokenRevoked,
+    /// The token's claims match no `allow` rule.
+    ClaimsNotAllowed,
+    /// The room requires an account or the shared password, and a connected guest has neither.
+    GuestAccessEnded,
     /// The sign-in has waited too long for its managed account to be synchronised.
     AccountPending,
     /// A server operator has signed out all users.
@@ -96,6 +103,17 @@ impl CloseReason {
     /// Returns the text for the ERROR line and the WebSocket close frame.
     pub fn text(&self) -> Cow<'_, str> {
         self.code_and_text().1
+    }
+
+    /// Returns the reason that corresponds to a refusal of the directory shard's admission check, or `None` for any other
+    /// refusal.
+    pub(crate) fn from_admission_refusal(refusal: &Refusal) -> Option<Self> {
+        match refusal {
+            Refusal::AccountSuspended => Some(Self::AccountSuspended),
+            Refusal::TokenRevoked => Some(Self::TokenRevoked),
+            Refusal::BannedFromServer { reason } => Some(Self::Banned(reason.clone())),
+            _ => None,
+        }
     }
 
     pub(crate) fn quit_cause(&self) -> QuitCause {
@@ -173,6 +191,20 @@ impl CloseReason {
             Self::SignedOutByOperator => {
                 (SignedOut, "A server operator has signed out all users: sign in again")
             }
+            Self::AccountSuspended => {
+                (SignedOut, "Your account is suspended: ask the administrators of this network")
+            }
+            Self::TokenRevoked => {
+                (SignedOut, "This sign-in was revoked: sign in with the identity provider again")
+            }
+            Self::ClaimsNotAllowed => (
+                Refused,
+                "This network does not admit you: it demands a verified email address, a domain or a group \
+                 that your sign-in lacks. Ask an administrator",
+            ),
+            Self::GuestAccessEnded => {
+                (Reconnect, "Your access has ended: this network requires you to sign in")
+            }
             Self::AccountLocked => {
                 (SignedOut, "Your account is locked: ask the administrators of this network")
             }
@@ -207,7 +239,8 @@ mod tests {
             PasswordRequired, AccountRequired, WrongPassword, Banned(text()), TooManySessions,
             ResumedElsewhere, SignedOut, PasswordChanged, CredentialsRemoved,
             SignInExpired, ProviderRequired, AccountLocked, Hibernating, LowMemory,
-            AccountPending, SignedOutByOperator, NodeStalled,
+            AccountPending, SignedOutByOperator, NodeStalled, AccountSuspended, TokenRevoked,
+            ClaimsNotAllowed, GuestAccessEnded,
         ];
         all.into_iter()
     }

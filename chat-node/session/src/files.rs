@@ -9,12 +9,14 @@ use chat_state::{
     outcome::{Outcome, Refusal},
 };
 
-use crate::{log::ProposalQueue, room::RoomView};
+use crate::{close::CloseReason, log::ProposalQueue, room::RoomView};
 
 /// The reason why a [`FileCommand`] has not taken effect.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FileCommandError {
     Refused(Refusal),
+    /// The uploader has lost access to the room during the upload, for the given reason.
+    Forbidden(String),
     /// The commit could not be confirmed, for the given reason. The command may still be committed later.
     Unavailable(String),
 }
@@ -82,6 +84,19 @@ fn check_file_command(room: &RoomView, command: &FileCommand) -> FileCommandResu
     if let FileCommand::Reserve(reservation) = command {
         room.replicas.directory().files().check_quotas(reservation).map_err(FileCommandError::Refused)?;
         room.room_full_reason().map_or(Ok(()), unavailable)?;
+    }
+    let directory = room.replicas.directory();
+    if let FileCommand::Complete { file, .. } = command
+        && let Some(file) = directory.files().get(*file)
+    {
+        let uploader = directory.account_by_number(file.uploader);
+        let admission =
+            uploader.map_or(Err(CloseReason::SessionGone), |account| room.admit_account(&account.name, None));
+        match admission {
+            // The request may have had a token, whose claims are not recorded.
+            Ok(()) | Err(CloseReason::ProviderRequired) => {}
+            Err(reason) => return Err(FileCommandError::Forbidden(reason.text().into_owned())),
+        }
     }
     // The files may be what fills the log's disk, and a cleanup deletes none that it could not mark.
     let is_essential = matches!(command, FileCommand::MarkDeleted { .. });

@@ -222,6 +222,7 @@ fn request_error(error: FileCommandError, config: &Files) -> RequestError {
         FileCommandError::Refused(Refusal::ListFull) => RequestError::TooManyFiles,
         // The upload took so long that a cleanup has removed its reservation.
         FileCommandError::Refused(_) => RequestError::Interrupted,
+        FileCommandError::Forbidden(reason) => RequestError::Forbidden(reason),
         FileCommandError::Unavailable(reason) => RequestError::Unavailable(reason),
     }
 }

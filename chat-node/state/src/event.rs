@@ -271,8 +271,8 @@ pub enum EventKind {
     },
     /// The identity provider's latest claims about a user were stored for that user's account.
     Attested,
-    /// An account that was defined in the configuration has been removed from it, and is now locked. The
-    /// listed sessions were closed.
+    /// An account was locked, because it was suspended or removed from the configuration. The listed
+    /// sessions were closed.
     AccountLocked {
         account: String,
         sessions: Vec<SessionId>,

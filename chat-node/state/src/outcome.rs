@@ -58,6 +58,9 @@ pub enum Refusal {
     NoSuchAccount,
     /// The account is managed by administrators, so users cannot change it.
     AccountManaged,
+    AccountSuspended,
+    /// The identity provider issued the token before its user was signed out, suspended or deleted.
+    TokenRevoked,
     NotServerOperator,
     BannedFromServer {
         reason: String,

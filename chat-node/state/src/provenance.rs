@@ -244,6 +244,7 @@ fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
                 | DirectoryCommand::SetCertificate { .. }
                 | DirectoryCommand::SignOutEverywhere
                 | DirectoryCommand::SignOutAllUsers
+                | DirectoryCommand::SetSuspended { .. }
                 | DirectoryCommand::SetPreference { .. }
                 | DirectoryCommand::SetDisplayName { .. }
         ),

@@ -220,6 +220,12 @@ fn directory_commands() -> Vec<DirectoryCommand> {
         DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Critical)),
         DirectoryCommand::ForgetChannelSettings { names: ["#lounge".to_owned()].into() },
         DirectoryCommand::SetDisplayName { name: Some("Ann".into()) },
+        DirectoryCommand::SetSuspended { account: "ann".into(), is_suspended: true },
+        DirectoryCommand::OpenWithSharedPassword {
+            shared: SignedIn { account: "everybody".into(), proof: SignInProof::PasswordSetAt(Position(3)) },
+            host_key: None,
+            open: Box::new(open),
+        },
     ]
 }
 

@@ -66,11 +66,6 @@ impl SignInProof {
             Self::PasswordSetAt(_) | Self::Identity(_) | Self::Device(_) => None,
         }
     }
-
-    /// Returns whether the client presented a token of the identity provider.
-    pub fn is_from_provider(&self) -> bool {
-        matches!(self, Self::Identity(_)) || self.attested_user().is_some()
-    }
 }
 
 /// SHA-256 hash of an OpenID Connect issuer and subject, which together identify a user.

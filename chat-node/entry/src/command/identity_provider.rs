@@ -64,8 +64,9 @@ pub enum ProviderCommand {
     /// Records the identity provider's latest claims about a user whose sign-in was rejected. They replace
     /// the claims of earlier tokens, so the user loses the permissions that those tokens granted.
     Attest { identity: IdentityHash, attestation: Attestation },
-    /// Makes the requesting user a server operator, based on the identity provider's claims for `account`.
+    /// Makes the requesting user a server operator, for as long as `account` is entitled to that status. The account
+    /// can be of any kind.
     GrantServerOperator { account: String },
-    /// Revokes a user's server operator status, because the identity provider's claims no longer grant it.
+    /// Revokes a user's server operator status, because the account that granted it is no longer entitled to it.
     RevokeServerOperator { user: UserId },
 }

@@ -383,6 +383,18 @@ pub enum DirectoryCommand {
     SetDisplayName {
         name: Option<String>,
     },
+    /// Suspends an account, or ends its suspension. Requires server operator status.
+    SetSuspended {
+        account: String,
+        is_suspended: bool,
+    },
+    /// Like `OpenWithIdentity`, for a guest who has entered the shared password. `shared` is the sign-in to the account
+    /// that holds this password.
+    OpenWithSharedPassword {
+        shared: SignedIn,
+        host_key: Option<HostKey>,
+        open: Box<OpenSession>,
+    },
 }
 
 impl DirectoryCommand {
@@ -454,6 +466,8 @@ impl DirectoryCommand {
             }
             Self::File(_) => Some(Feature::Files),
             Self::Push(_) => Some(Feature::Push),
+            Self::SetSuspended { .. } => Some(Feature::Suspension),
+            Self::OpenWithSharedPassword { .. } => Some(Feature::AccessRevocation),
             Self::SignOutAllUsers => Some(Feature::SignOutAllUsers),
             Self::Disconnect { .. } => Some(Feature::QuitCauses),
             Self::SetMemoryShortage(_) => Some(Feature::MemoryShortages),
@@ -461,10 +475,12 @@ impl DirectoryCommand {
         }
     }
 
-    /// Returns the session to open if this is an `Open` or `OpenWithIdentity` command.
+    /// Returns the session that this command opens, if any.
     pub fn session_to_open(&self) -> Option<&OpenSession> {
         match self {
-            Self::Open(open) | Self::OpenWithIdentity { open, .. } => Some(open),
+            Self::Open(open)
+            | Self::OpenWithIdentity { open, .. }
+            | Self::OpenWithSharedPassword { open, .. } => Some(open),
             _ => None,
         }
     }

@@ -11,7 +11,7 @@
 //! request therefore has no effect, and two concurrent leaders do no harm.
 //!
 //! - The jobs are in `channels.rs`, `users.rs`, `managed_accounts.rs`, `deletions.rs`, `timeouts.rs`,
-//!   `provider_rights.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
+//!   `revocations.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
 //! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
 mod channels;
@@ -21,6 +21,7 @@ mod memory_shortage;
 mod message_copies;
 mod provider_rights;
 mod requests;
+mod revocations;
 mod timeouts;
 mod users;
 
@@ -54,6 +55,7 @@ use crate::{
         memory_shortage::report_memory_shortage,
         provider_rights::sync_provider_rights,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
+        revocations::Revocations,
         users::{
             announce_away, drop_ids_of_ended_sessions, erase_legacy_messages, propagate_account_deletions,
             remove_closing_user,
@@ -112,6 +114,7 @@ pub struct BackgroundJobs {
     unresponsive_since: BTreeMap<Incarnation, u64>,
     managed_accounts: ManagedAccounts,
     deletions: Deletions,
+    revocations: Revocations,
     /// Whether the log's disk or store is out of space.
     is_storage_full: bool,
     /// The monotonic time at which each job was last requested.
@@ -187,6 +190,7 @@ impl BackgroundJobs {
             unresponsive_since: BTreeMap::new(),
             managed_accounts: ManagedAccounts::default(),
             deletions: Deletions::default(),
+            revocations: Revocations::default(),
             is_storage_full: false,
             requested_at: BTreeMap::new(),
             detached_since: BTreeMap::new(),
@@ -360,6 +364,8 @@ impl BackgroundJobs {
             job_requests.request_once(Job::Tolerance, ShardId::DIRECTORY, Command::Directory(command));
         }
         announce_incarnation(room, incarnation, &mut job_requests);
+        let revision = (self.revision == SettingsRevision::Explicit).then_some(self.settings.revision);
+        self.revocations.run(room, revision, self.leadership.is_leader, &mut job_requests);
         if self.leadership.is_leader {
             self.run_leader_jobs(room, incarnation, is_initialized, &mut job_requests);
             self.remove_blocked_closing_users(room, &mut job_requests);

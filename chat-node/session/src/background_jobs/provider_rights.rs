@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use chat_state::{
     channels::{ChannelShard, action::ServerAction},
-    command::{Command, DirectoryCommand, MemberRank, ProviderCommand},
-    ids::ShardId,
+    command::MemberRank,
 };
 
 use crate::{
@@ -15,15 +14,6 @@ use crate::{
 
 pub(super) fn sync_provider_rights(room: &RoomView, job_requests: &mut JobRequests<'_>) {
     let directory = room.replicas.directory();
-    for &user in directory.provider_operators().keys().filter(|user| room.has_revoked_operator_rights(**user))
-    {
-        let command = DirectoryCommand::Provider(ProviderCommand::RevokeServerOperator { user });
-        job_requests.request_once(
-            Job::EndServerOperator(user),
-            ShardId::DIRECTORY,
-            Command::Directory(command),
-        );
-    }
     // Rooms without an identity provider skip the scan of all channels.
     if room.config.identity_provider.is_none() {
         return;

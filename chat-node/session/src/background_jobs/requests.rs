@@ -36,6 +36,7 @@ pub(crate) enum Job {
     EndAccount(AccountNumber, ShardId),
     Away(SessionId),
     DropMessageIds(ShardId),
+    EndSession(SessionId, Generation),
     EndServerOperator(UserId),
     LendRank(ChannelId, UserId),
     GracePeriod(ShardId, u64),

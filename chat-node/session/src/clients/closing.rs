@@ -4,7 +4,7 @@ use std::mem;
 
 use chat_state::{
     command::{Command, DisconnectAction, QuitCause},
-    ids::{SessionId, ShardId},
+    ids::{SessionId, ShardId, UserId},
 };
 
 use crate::{
@@ -100,6 +100,54 @@ impl Clients {
             self.unbind(room, id);
             self.finish_closing(room, id, reason);
         }
+    }
+
+    /// Ends this worker's sessions of `users` that no longer pass the admission check.
+    pub(crate) fn end_denied_sessions(&mut self, room: &RoomView, users: &[UserId]) {
+        for user in users {
+            for id in self.connections.of_user(*user).to_vec() {
+                let Some(identity) = self.connections.get(id).attached_identity() else { continue };
+                if let Err(reason) = room.admit_session(identity.user, identity.session) {
+                    self.end_session(room, id, identity, reason);
+                }
+            }
+        }
+    }
+
+    /// Ends this worker's sessions whose address a new server ban matches, although their user's address is not banned.
+    ///
+    /// KLINE itself finds only users, for whom the log stores the address of the first connection.
+    pub(crate) fn end_sessions_at_banned_addresses(&mut self, room: &RoomView) {
+        let directory = room.replicas.directory();
+        let mut banned = Vec::new();
+        for (id, connection) in self.connections.iter_strided(0, 1) {
+            let Some(identity) = connection.attached_identity() else { continue };
+            let Some(user) = directory.user(identity.user) else { continue };
+            let find_ban = |address| directory.find_ban_for_user(identity.user, address, room.now.unix_ms);
+            let first_address = directory.address_of(identity.user, user);
+            if connection.client_info.host != first_address
+                && let Some(ban) = find_ban(&connection.client_info.host)
+                && find_ban(first_address).is_none()
+            {
+                banned.push((id, identity, CloseReason::Banned(ban.reason.clone())));
+            }
+        }
+        for (id, identity, reason) in banned {
+            self.end_session(room, id, identity, reason);
+        }
+    }
+
+    /// Closes a connection together with its session, so that the client cannot resume.
+    pub(crate) fn end_session(
+        &mut self,
+        room: &RoomView,
+        id: ConnectionId,
+        identity: Identity,
+        reason: CloseReason,
+    ) {
+        self.unbind(room, id);
+        self.request_disconnect(room, identity, DisconnectAction::Close, reason.quit_cause(), &reason.text());
+        self.finish_closing(room, id, reason);
     }
 
     pub(crate) fn disconnect_slowest_readers(&mut self, room: &RoomView, mut budget_bytes: usize) {

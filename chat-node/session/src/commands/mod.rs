@@ -28,6 +28,7 @@ pub(crate) mod redact;
 pub(crate) mod server;
 pub(crate) mod server_operator;
 pub(crate) mod session;
+pub(crate) mod suspension;
 pub(crate) mod unread;
 pub(crate) mod users;
 pub(crate) mod web_push;

@@ -8,6 +8,7 @@ use chat_state::{
 
 use crate::{
     clients::context::CommandContext,
+    commands::suspension::{list_suspended, suspend, unsuspend},
     connection::{
         pending_commands::PendingKind,
         sign_in::{AuthMethod, CheckPurpose},
@@ -33,6 +34,7 @@ const HELP: &[&str] = &[
     "INFO [<account>]: shows when an account was registered",
     "DROP <account> [EVERYTHING]: deletes your account, and what it wrote",
     "PASSWD <account> <new password>, DROP <account>: the same for others, as a server operator",
+    "SUSPEND <account>, UNSUSPEND <account>, SUSPENDED: locks, unlocks or lists accounts, as a server operator",
     "LOGOUT ALL-USERS: signs out all devices of all users, as a server operator",
 ];
 
@@ -116,6 +118,12 @@ pub(crate) fn handle_nickserv(cx: &mut CommandContext<'_>, sign_ins: &mut SignIn
         ("LOGOUT" | "SIGNOUT", [what]) if what.eq_ignore_ascii_case("ALL-USERS") => {
             sign_out_all_users(cx);
         }
+        ("SUSPEND", [account]) => suspend(cx, account),
+        ("UNSUSPEND", [account]) => unsuspend(cx, account),
+        ("SUSPENDED", [] | [_]) => list_suspended(cx, words.first().unwrap_or(&"")),
+        ("SUSPEND" | "UNSUSPEND", _) => cx.send_nickserv_notice(&format!(
+            "Nothing was changed: write {command} and one account name, not a display name or a reason."
+        )),
         ("INFO", [account]) => send_account_info(cx, account),
         ("INFO", []) => {
             let nick = cx.room.replicas.nick_or(cx.identity.user, "");
@@ -308,6 +316,12 @@ fn account_registration_error(room: &RoomView, nick: &str, password: &str) -> Op
     }
     if room.replicas.directory().account(nick).is_some() || room.is_account_pending(nick) {
         return Some(("ACCOUNT_EXISTS", format!("{nick} is registered already")));
+    }
+    if room.admit_account(nick, None).is_err() {
+        return Some((
+            "BAD_ACCOUNT_NAME",
+            format!("The name {nick} is banned or suspended: choose another nick"),
+        ));
     }
     password_length_error(password).map(|text| ("UNACCEPTABLE_PASSWORD", text))
 }

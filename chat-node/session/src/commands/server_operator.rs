@@ -15,7 +15,10 @@ use crate::{
     commands::params::require_user,
     connection::{pending_commands::PendingKind, sign_in::CheckPurpose},
     room::replicas::Replicas,
-    sign_in::{SignIns, outcome::become_server_operator},
+    sign_in::{
+        SignIns,
+        outcome::{NOT_AN_OPERATOR, become_server_operator},
+    },
 };
 
 /// Maximum length of a WALLOPS announcement in bytes.
@@ -53,8 +56,13 @@ fn authenticate_operator(
         return cx.need_more_params("OPER");
     };
     let found = cx.room.replicas.directory().account(account);
-    let has_proof = |found| password.is_none() || cx.room.may_sign_in_without_token(found);
-    if !found.is_some_and(|found| cx.room.may_be_server_operator(found) && has_proof(found)) {
+    let has_proof = password.is_none() || cx.room.admit_account(account, None).is_ok();
+    let is_entitled = has_proof && found.is_some_and(|found| cx.room.may_be_server_operator(found));
+    // Only a client that knows the password learns that the account is locked.
+    let hides_lock = password.is_some()
+        && cx.room.is_listed_as_server_operator(account)
+        && cx.room.replicas.directory().is_locked(account);
+    if !is_entitled && !hides_lock {
         let is_unproven = is_own(account)
             && cx.room.is_listed_as_server_operator(account)
             && found.is_some_and(|found| cx.room.has_untrusted_name(found));
@@ -62,7 +70,7 @@ fn authenticate_operator(
             "The name of this account comes from an email address, which gives no rights: an administrator must \
              add a rule (accounts.oidc.allow or accounts.operatorRules)"
         } else {
-            "This account may not become a server operator"
+            NOT_AN_OPERATOR
         };
         return cx.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], text);
     }
@@ -91,6 +99,8 @@ fn first_param_if_operator<'l>(cx: &mut CommandContext<'_>, line: &Line<'l>) -> 
     Some(line.params.get_or_empty(0))
 }
 
+/// Handles KILL, which disconnects a user and all other nicks of its account. Of the operator's own account, it
+/// disconnects only the given nick.
 pub(crate) fn handle_kill(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let Some(nick) = first_param_if_operator(cx, line) else { return };
     let Some((user, nick)) = require_user(cx, nick) else { return };
@@ -102,7 +112,13 @@ pub(crate) fn handle_kill(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let reason = name::truncate(line.params.non_empty(1).unwrap_or("No reason given"), limit);
     let reason = kill_reason(&by, reason);
     tracing::info!(operator = by, user = nick, reason, "a server operator disconnected a user");
-    cx.propose_account_command(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
+    let others: Vec<UserId> = cx.room.replicas.other_users_of_account(user).into_iter().collect();
+    let is_own_account = user == cx.identity.user || others.contains(&cx.identity.user);
+    let others = others.into_iter().filter(|_| !is_own_account);
+    for user in others.chain([user]) {
+        let command = DirectoryCommand::Kill { user, reason: reason.clone() };
+        cx.propose_account_command(command, PendingKind::Kill { nick: nick.clone() });
+    }
 }
 
 /// Handles WALLOPS, which sends an announcement to all users.

@@ -99,6 +99,8 @@ pub(crate) enum PendingKind {
     },
     /// A change of an account setting through `NickServ`, which confirms it with a notice.
     AccountSetting,
+    /// SUSPEND or UNSUSPEND.
+    Suspension,
     Announce,
     MarkRead {
         target: String,
@@ -209,7 +211,10 @@ impl PendingKind {
             Self::Quit => "QUIT",
             Self::SignIn(_) => "AUTHENTICATE",
             Self::Register(_) => "REGISTER",
-            Self::SetPassword { .. } | Self::AccountSetting | Self::DeleteAccount { .. } => "NICKSERV",
+            Self::SetPassword { .. }
+            | Self::AccountSetting
+            | Self::Suspension
+            | Self::DeleteAccount { .. } => "NICKSERV",
             Self::MarkRead { .. } => "MARKREAD",
             Self::Registration { .. } => "CHANSERV",
             Self::ServerOperator => "OPER",
@@ -238,6 +243,7 @@ impl PendingKind {
             | Self::Register(_)
             | Self::SetPassword { .. }
             | Self::AccountSetting
+            | Self::Suspension
             | Self::DeleteAccount { .. }
             | Self::ServerOperator
             | Self::Announce

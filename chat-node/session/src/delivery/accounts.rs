@@ -15,6 +15,7 @@ use crate::{
         channel_service::ranks::grant_entitled_rank,
         preferences::{send_initial_preferences, send_preferences},
         read_marker::send_read_markers_of_account,
+        suspension::confirm_suspension_change,
     },
     connection::{
         pending_commands::{PendingKind, Requester},
@@ -98,6 +99,12 @@ impl Delivery {
             EventKind::SignedOut { sessions } => {
                 clients.close_signed_out_sessions(room, sessions, &CloseReason::SignedOut);
             }
+            EventKind::AccountLocked { account, sessions }
+                if room.replicas.directory().is_suspended(account) =>
+            {
+                clients.close_signed_out_sessions(room, sessions, &CloseReason::AccountSuspended);
+                confirm_suspension_change(room, clients, requester, account);
+            }
             EventKind::AccountLocked { sessions, .. } => {
                 clients.close_signed_out_sessions(room, sessions, &CloseReason::AccountLocked);
             }
@@ -114,6 +121,7 @@ impl Delivery {
                 if let Some(requester) = requester {
                     reply_account_deleted(room, clients, requester, account);
                 }
+                clients.end_denied_sessions(room, users);
             }
             EventKind::AlwaysOnChanged { is_on, .. } => {
                 if let Some(reply_target) = reply_target {
@@ -134,28 +142,14 @@ impl Delivery {
             }
             EventKind::PasswordChanged { account } => {
                 sign_ins.clear_failures(account);
-                disconnect_if_locked(room, clients, account);
                 clients.close_ended_sessions(room, account, &CloseReason::PasswordChanged);
+                // At feature levels without a grace period, a lock only removes the credentials.
+                clients.end_denied_sessions(room, &room.replicas.directory().users_of_account(account));
                 if let Some(requester) = requester {
                     reply_password_changed(room, clients, requester, account);
                 }
             }
             _ => {}
-        }
-    }
-}
-
-/// Closes this worker's connections that are signed in to `account`, if the account is locked.
-///
-/// This is needed at lower feature levels, which have no deletion grace period. At those levels, locking
-/// an account only removes its credentials and leaves its sessions open.
-fn disconnect_if_locked(room: &RoomView, clients: &mut Clients, account: &str) {
-    if !room.replicas.directory().is_locked(account) {
-        return;
-    }
-    for user in room.replicas.directory().users_of_account(account) {
-        for id in clients.connections.of_user(user).to_vec() {
-            clients.close(room, id, CloseReason::AccountLocked);
         }
     }
 }

@@ -129,6 +129,8 @@ fn reply_rule_refusal<Who>(cx: &mut CommandContext<'_, Who>, kind: &PendingKind,
         | Refusal::OtherAccount
         | Refusal::NoSuchAccount
         | Refusal::AccountManaged
+        | Refusal::AccountSuspended
+        | Refusal::TokenRevoked
         | Refusal::NotServerOperator
         | Refusal::BannedFromServer { .. } => {}
     }
@@ -252,7 +254,15 @@ fn reply_account_refusal<Who>(
     kind: &PendingKind,
     refusal: &Refusal,
 ) -> bool {
+    let denial = CloseReason::from_admission_refusal(refusal).map(|reason| reason.text().into_owned());
     let (code, text) = match refusal {
+        Refusal::AccountSuspended if matches!(kind, PendingKind::DeleteAccount { .. }) => {
+            ("ACCOUNT_SUSPENDED", "This account is suspended. To delete it, write UNSUSPEND first")
+        }
+        Refusal::NoChange if *kind == PendingKind::Suspension => {
+            ("NO_CHANGE", "This account is not suspended. SUSPENDED lists those that are")
+        }
+        _ if let Some(text) = &denial => ("TEMPORARILY_UNAVAILABLE", text.as_str()),
         Refusal::AccountExists if !matches!(kind, PendingKind::SignIn(_)) => ACCOUNT_EXISTS,
         Refusal::AccountExists | Refusal::SignInOutdated => {
             ("TEMPORARILY_UNAVAILABLE", "The account has changed, please try again")

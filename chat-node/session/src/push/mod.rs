@@ -40,9 +40,9 @@ pub(crate) fn authorize_push(
     let subscription =
         room.push_subscriptions(&account.name).find(|found| found.target.endpoint == endpoint)?;
 
-    let may_sign_in = room.may_sign_in_without_token(account)
+    let may_sign_in = room.admit_account(&account.name, None).is_ok()
         && !room.is_guest_account(&account.name)
-        && !directory.is_subscriber_banned(&account.name, subscription);
+        && !directory.is_subscriber_banned(&account.name, subscription, room.now.unix_ms);
     let markers =
         message.conversation_names().filter_map(|name| directory.read_marker_of_account(&account.name, name));
     let is_unread = markers.max().is_none_or(|read_up_to_ms| unread_at_ms > read_up_to_ms);

@@ -32,7 +32,14 @@ pub(crate) fn register_early<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &m
     let is_signed_in = connection.registration().signed_in.is_some();
     let host = connection.client_info.host.clone();
     match connection.wanted_nick().map(str::to_owned) {
-        Some(nick) if cx.room.replicas.directory().find_ban_for_client(&nick, &host, None).is_some() => {
+        Some(nick)
+            if cx
+                .room
+                .replicas
+                .directory()
+                .find_ban_for_client(&nick, &host, None, cx.room.now.unix_ms)
+                .is_some() =>
+        {
             cx.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], "You are banned from this server");
         }
         None => cx.fail("REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),

@@ -50,16 +50,12 @@ impl Registrations {
         // Cloned, because the registration continues if the nick is rejected.
         let Registration { nick, username, real_name, signed_in, guest_sign_in, .. } =
             clients.connections.get_mut(id).registration().clone();
-        let is_anonymous = signed_in.is_none() && guest_sign_in.is_none();
-        if is_anonymous && room.config.account_required {
-            let reason = if room.config.guest_account.is_some() {
-                CloseReason::PasswordRequired
-            } else {
-                CloseReason::AccountRequired
-            };
-            clients.for_connection(room, id).fail("*", "ACCOUNT_REQUIRED", &[], &reason.text());
-            clients.close(room, id, reason);
-            return;
+        if let Err(reason) = room.admit_new_session(signed_in.as_ref().or(guest_sign_in.as_ref())) {
+            if let CloseReason::Banned(_) = reason {
+                // As after a ban that the directory shard has found, the reply is addressed to `*`.
+                clients.connections.get_mut(id).registration().nick = None;
+            }
+            return deny_session(room, clients, id, reason);
         }
         let request = self.next_open_request_id(room);
         let resumable = clients.connections.get(id).has(Capability::Resume);
@@ -77,7 +73,8 @@ impl Registrations {
         };
         self.opening.insert(request, id);
         clients.connections.get_mut(id).start_opening(request, token);
-        let command = room.replicas.directory().encoder().open(open, signed_in, host_key(room, clients));
+        let command =
+            room.replicas.directory().encoder().open(open, signed_in, guest_sign_in, host_key(room, clients));
         clients.proposals.push(room, ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
@@ -203,13 +200,8 @@ impl Registrations {
             Refusal::SignInOutdated | Refusal::AccountExists => {
                 clients.close(room, id, CloseReason::AccountChanged);
             }
-            Refusal::BannedFromServer { reason } => {
-                clients.for_connection(room, id).send_numeric_with_text(
-                    numeric::ERR_YOUREBANNEDCREEP,
-                    &[],
-                    reason,
-                );
-                clients.close(room, id, CloseReason::Banned(reason.to_string()));
+            _ if let Some(reason) = CloseReason::from_admission_refusal(refusal) => {
+                deny_session(room, clients, id, reason)
             }
             Refusal::ListFull => clients.close(room, id, CloseReason::TooManySessions),
             _ => clients.for_connection(room, id).send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
@@ -231,6 +223,19 @@ impl Registrations {
             clients.counters.left_before_session += 1;
         }
     }
+}
+
+/// Closes the connection of a client that has failed the admission check.
+fn deny_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, reason: CloseReason) {
+    let mut cx = clients.for_connection(room, id);
+    match &reason {
+        CloseReason::Banned(text) => cx.send_numeric_with_text(numeric::ERR_YOUREBANNEDCREEP, &[], text),
+        CloseReason::PasswordRequired | CloseReason::AccountRequired => {
+            cx.fail("*", "ACCOUNT_REQUIRED", &[], &reason.text())
+        }
+        _ => {}
+    }
+    cx.close(reason);
 }
 
 /// Returns why a client cannot open a session now.

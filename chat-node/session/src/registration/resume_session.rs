@@ -49,7 +49,8 @@ impl Registrations {
         };
         self.opening.insert(request, id);
         clients.connections.get_mut(id).start_attaching(request, token, seen);
-        if known.is_some_and(|(user, session)| !room.is_session_allowed(user, session)) {
+        let address = &clients.connections.get(id).client_info.host;
+        if known.is_some_and(|(user, session)| room.admit_session_from(user, session, address).is_err()) {
             return self.on_resume_rejected(room, clients, request);
         }
         clients.proposals.push(

@@ -133,6 +133,13 @@ impl Resumes {
                 clients.finish_closing(room, id, CloseReason::ResumedElsewhere);
                 continue;
             }
+            // The worker may not have known the session or a revocation when it proposed the resume.
+            if let Err(reason) =
+                room.admit_session_from(identity.user, identity.session, &connection.client_info.host)
+            {
+                clients.end_session(room, id, identity, reason);
+                continue;
+            }
             let behind = seen.iter().any(|seen| self.is_behind(room, seen, *attached_at));
             if !behind {
                 replay_session(room, clients, id, identity);

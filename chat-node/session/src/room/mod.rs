@@ -5,6 +5,7 @@
 mod account_names;
 mod accounts;
 pub(crate) mod addressees;
+pub(crate) mod admission;
 mod archives;
 pub(crate) mod backpressure;
 pub(crate) mod conversations;
@@ -16,6 +17,7 @@ pub(crate) mod managed_entries;
 pub(crate) mod names_cache;
 pub(crate) mod replicas;
 mod rights;
+pub(crate) mod rights_changes;
 mod user_activity;
 
 use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation};
@@ -23,7 +25,7 @@ use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation}
 use crate::{
     room::{
         backpressure::Backlog, managed_entries::ManagedEntries, names_cache::NamesCache, replicas::Replicas,
-        user_activity::UserActivity,
+        rights_changes::RightsChanges, user_activity::UserActivity,
     },
     types::{Now, SessionConfig},
 };
@@ -34,6 +36,7 @@ pub(crate) struct RoomView {
     pub(crate) replicas: Replicas,
     pub(crate) user_activity: UserActivity,
     pub(crate) names_cache: NamesCache,
+    pub(crate) rights_changes: RightsChanges,
     /// The time of the input that the worker is processing.
     pub(crate) now: Now,
     /// The ID of the node's current registration, or `None` while the node is not registered.
@@ -54,6 +57,7 @@ impl RoomView {
             config,
             user_activity: UserActivity::new(&directory),
             names_cache: NamesCache::default(),
+            rights_changes: RightsChanges::default(),
             replicas: Replicas::new(directory, channels),
             now: Now::default(),
             incarnation: None,

@@ -1,4 +1,4 @@
-//! The current permissions of an account: whether its owner may sign in, and may be an operator.
+//! The current permissions of an account: whether its owner may be a server or channel operator.
 //!
 //! For an account from the identity provider, the permissions follow from the configured rules and from the
 //! facts (hashed claims) in the owner's latest token. The account's passwords, certificates, device tokens
@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use chat_features::Feature;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
     channels::action::Authority,
-    command::{Attestation, Fact, MemberRank},
-    directory::{Account, AccountKind},
-    ids::{SessionId, UserId},
+    command::{Fact, MemberRank},
+    directory::Account,
+    ids::UserId,
 };
 
 use crate::{
@@ -31,36 +32,18 @@ impl RoomView {
 
     /// Returns the hashed claims from the account's latest identity provider token, or `None` if they are
     /// missing or have expired.
-    fn unexpired_claims(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
-        let directory = self.replicas.directory();
-        let attested = directory.attested(&account.name)?;
-        let age_ms = directory.attestation_age_ms(attested, self.now.unix_ms);
-        (age_ms < self.config.sign_in_rules.recheck_after_ms).then_some(&attested.attestation.facts)
+    pub(super) fn unexpired_claims(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
+        self.claims_expire_at_ms(&account.name)?;
+        Some(&self.replicas.directory().attested(&account.name)?.attestation.facts)
     }
 
-    /// Returns whether the account's owner may sign in without a new token from the identity provider, for
-    /// example with a password.
-    pub(crate) fn may_sign_in_without_token(&self, account: &Account) -> bool {
-        let rules = &self.config.sign_in_rules;
-        rules.allow.is_empty()
-            || account.kind != AccountKind::Identified
-            || self.unexpired_claims(account).is_some_and(|facts| rules.admits(facts))
-    }
-
-    /// Returns whether the sign-in rules still allow this session to stay connected or be resumed.
-    pub(crate) fn is_session_allowed(&self, user: UserId, session: SessionId) -> bool {
-        // Without attestations, there is no record of which sessions met the rules.
-        if self.config.identity_provider.is_none() || !self.supports_attestations() {
-            return true;
-        }
+    /// Returns the time on the aging clock at which an account's claims will expire, or `None` if they are missing or
+    /// have expired.
+    pub(super) fn claims_expire_at_ms(&self, account: &str) -> Option<u64> {
         let directory = self.replicas.directory();
-        match directory.account_of(user) {
-            Some(account) => {
-                self.may_sign_in_without_token(account)
-                    && !directory.is_session_of_former_owner(&account.name, session)
-            }
-            None => !self.is_restricted_by_rules() || self.config.guest_account.is_some(),
-        }
+        let presented_at_ms = directory.attested(account)?.presented_at_ms;
+        let expires_at_ms = presented_at_ms.saturating_add(self.config.sign_in_rules.recheck_after_ms);
+        (directory.aging_time_ms(self.now.unix_ms) < expires_at_ms).then_some(expires_at_ms)
     }
 
     /// Returns whether the account's name was derived from an email address that an untrusted user could have
@@ -118,18 +101,23 @@ impl RoomView {
         let meets_rule = || {
             self.unexpired_claims(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))
         };
-        // Without attestations, the rules were already enforced at sign-in.
-        let is_admitted = !self.supports_attestations() || self.may_sign_in_without_token(account);
-        account.can_have_privileges() && is_admitted && (is_named() || meets_rule())
+        account.can_have_privileges()
+            && (is_named() || meets_rule())
+            && self.admit_signed_in_account(&account.name).is_ok()
     }
 
     /// Returns whether the user still has server operator status although the account that granted it no
     /// longer qualifies.
     pub(crate) fn has_revoked_operator_rights(&self, user: UserId) -> bool {
         let directory = self.replicas.directory();
-        directory.provider_operators().get(&user).is_some_and(|name| {
-            !directory.account(name).is_some_and(|account| self.may_be_server_operator(account))
-        })
+        match directory.operator_account(user) {
+            Some(name) => {
+                !directory.account(name).is_some_and(|account| self.may_be_server_operator(account))
+            }
+            None => {
+                directory.is_server_operator(user) && directory.level().supports(Feature::AccessRevocation)
+            }
+        }
     }
 
     /// Returns the rank (such as operator or voice) that ChanServ or the room's configuration grants to the
@@ -168,13 +156,5 @@ impl RoomView {
         let config = &self.config;
         config.server_operators.iter().any(is_same)
             || config.channel_operators.values().flatten().any(is_same)
-    }
-
-    /// Returns whether the claims of the `presented` token satisfy the sign-in rules. If the account's `recorded`
-    /// claims are newer, they must satisfy the rules too, so that an old token cannot restore revoked access.
-    pub(crate) fn admits_attestation(&self, presented: &Attestation, recorded: Option<&Attestation>) -> bool {
-        let rules = &self.config.sign_in_rules;
-        let newer = recorded.filter(|recorded| recorded.issued_at_s > presented.issued_at_s);
-        rules.admits(&presented.facts) && newer.is_none_or(|newer| rules.admits(&newer.facts))
     }
 }

@@ -5,7 +5,7 @@ use chat_state::{command::PasswordKeys, directory::Account, ids::AccountNumber};
 use crate::{
     close::CloseReason,
     room::RoomView,
-    sign_in::{SignIns, identity_tokens::NOT_ADMITTED, token_job::ProviderUser},
+    sign_in::{SignIns, token_job::ProviderUser},
     token,
 };
 
@@ -69,9 +69,13 @@ impl SignIns {
         if room.is_guest_account(&name) {
             return Err(forbidden(GUESTS_NOT_ALLOWED));
         }
-        if room.replicas.directory().find_ban_for_client(&name, host, Some(&name)).is_some() {
+        if room.replicas.directory().find_ban_for_client(&name, host, Some(&name), room.now.unix_ms).is_some()
+        {
             return Err(forbidden("You are banned from this server"));
         }
+        let token =
+            if let HttpCredentials::ProviderUser(user) = credentials { Some(user.token()) } else { None };
+        room.admit_account(&name, token.as_ref()).map_err(|reason| forbidden(&reason.text()))?;
         let number = room.replicas.directory().account_number(&name);
         number.ok_or_else(|| forbidden("Uploads are unavailable until all nodes are upgraded"))
     }
@@ -98,9 +102,6 @@ impl SignIns {
             self.limits.record_failure(host, name, is_shared, room.now.monotonic_ms);
             return Err(HttpAuthError::WrongCredentials(CloseReason::WrongPassword.text().to_string()));
         };
-        if !room.may_sign_in_without_token(account) {
-            return Err(forbidden(&CloseReason::ProviderRequired.text()));
-        }
         Ok(account)
     }
 }
@@ -119,19 +120,14 @@ fn account_by_provider_user<'a>(
 ) -> Result<&'a Account, HttpAuthError> {
     let mut identities = user.identities.iter().chain(&user.former_identities);
     let account = identities.find_map(|identity| room.replicas.directory().account_of_identity(identity));
-    let account = account.ok_or_else(|| forbidden("You have no account yet: sign in to the chat first"))?;
-    let recorded = room.replicas.directory().attested(&account.name).map(|attested| &attested.attestation);
-    if !room.admits_attestation(&user.attestation, recorded) {
-        return Err(forbidden(NOT_ADMITTED));
-    }
-    Ok(account)
+    account.ok_or_else(|| forbidden("You have no account yet: sign in to the chat first"))
 }
 
 fn account_by_resume_token<'a>(room: &'a RoomView, text: &str) -> Result<&'a Account, HttpAuthError> {
     let directory = room.replicas.directory();
     let user = directory.session_by_token(&token::hash(text)).and_then(|session| {
         let user = directory.session(session)?.user;
-        room.is_session_allowed(user, session).then_some(user)
+        room.admit_session(user, session).is_ok().then_some(user)
     });
     let user = user.ok_or_else(|| forbidden("Your session has ended: connect again"))?;
     directory.account_of(user).ok_or_else(|| forbidden(GUESTS_NOT_ALLOWED))

@@ -10,6 +10,7 @@ use chat_state::{
 
 use crate::{
     clients::context::CommandContext,
+    close::CloseReason,
     connection::sign_in::{AuthMethod, CheckPurpose, SaslStep},
     display_names::shortened_display_name,
     service::Service,
@@ -21,9 +22,6 @@ use crate::{
         token_job::{ProviderUser, TokenJob},
     },
 };
-
-pub(super) const NOT_ADMITTED: &str = "This network does not admit you: it demands a verified email address, a domain or a group \
-    that your sign-in lacks. Ask an administrator";
 
 /// Extracts the bearer token from an OAUTHBEARER client message.
 ///
@@ -68,6 +66,13 @@ impl SignIns {
                     sign_ins.sign_in_provider_user(cx, person);
                 });
             }
+            // The account's earlier identities count too, and are not part of the sign-in.
+            Ok(signed_in)
+                if let Err(reason @ (CloseReason::AccountSuspended | CloseReason::TokenRevoked)) =
+                    cx.room.admit_account(&signed_in.account, Some(&person.token())) =>
+            {
+                reject_token(cx, &reason.text())
+            }
             Ok(signed_in) => complete_sign_in(cx, signed_in, AuthMethod::Sasl),
             Err(text) => reject_token(cx, &text),
         }
@@ -92,7 +97,7 @@ fn resolve_provider_account<Who>(
             let command = DirectoryCommand::Provider(ProviderCommand::Attest { identity, attestation });
             cx.propose_untracked(ShardId::DIRECTORY, None, Command::Directory(command));
         }
-        return Err(NOT_ADMITTED.to_owned());
+        return Err(CloseReason::ClaimsNotAllowed.text().into_owned());
     }
     let is_of_provider =
         |name: &str| directory.account(name).is_some_and(|account| account.kind == AccountKind::Identified);

@@ -20,6 +20,8 @@ use crate::{
 /// Error code and description for an attempt to register an account that already exists.
 pub(crate) const ACCOUNT_EXISTS: (&str, &str) = ("ACCOUNT_EXISTS", "This account exists already");
 
+pub(crate) const NOT_AN_OPERATOR: &str = "This account may not become a server operator";
+
 pub(crate) const NO_SPACE_FOR_ACCOUNTS: (&str, &str) =
     ("TEMPORARILY_UNAVAILABLE", "This network has reached its limit of 1,000,000 accounts");
 
@@ -34,6 +36,12 @@ pub(crate) fn password_sign_in(account: &Account) -> SignedIn {
 /// If the client is still registering, the sign-in takes effect when its session is opened. Otherwise the
 /// sign-in is proposed to the log.
 pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in: SignedIn, via: AuthMethod) {
+    match cx.room.admit_sign_in(&signed_in) {
+        Ok(()) => {}
+        // The ban rejects the session instead. After a failed sign-in, many clients would continue as a guest.
+        Err(CloseReason::Banned(_)) if cx.connection().is_registering() => {}
+        Err(reason) => return reject_password(cx, &CheckPurpose::SignIn(via), reason),
+    }
     // Users who shared an account would also share its direct messages.
     if cx.room.is_guest_account(&signed_in.account) {
         if cx.connection().is_registering() {
@@ -43,11 +51,7 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
         let text = "Everybody has the password of this account, so nobody can sign in to it";
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), text);
     }
-    let has_token = signed_in.proof.is_from_provider();
     let account = cx.room.replicas.directory().account(&signed_in.account);
-    if !has_token && account.is_some_and(|account| !cx.room.may_sign_in_without_token(account)) {
-        return reject_password(cx, &CheckPurpose::SignIn(via), CloseReason::ProviderRequired);
-    }
     if cx.connection().is_registering() {
         let account = signed_in.account.clone();
         cx.connection_mut().registration().signed_in = Some(signed_in);
@@ -128,10 +132,13 @@ fn reply_not_signed_in<Who>(cx: &mut CommandContext<'_, Who>, purpose: &CheckPur
 
 /// Submits the log command that makes the user a server operator.
 ///
-/// The caller must have verified that the client owns `account`, and that the account is authorized.
+/// The caller must have verified that the client owns `account`.
 pub(crate) fn become_server_operator<Who>(cx: &mut CommandContext<'_, Who>, account: &str) {
     let directory = cx.room.replicas.directory();
-    let Some(account) = directory.account(account) else { return };
+    let Some(account) = directory.account(account).filter(|account| cx.room.may_be_server_operator(account))
+    else {
+        return cx.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], NOT_AN_OPERATOR);
+    };
     cx.propose_account_command(
         directory.encoder().become_server_operator(account),
         PendingKind::ServerOperator,

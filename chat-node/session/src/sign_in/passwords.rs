@@ -1,5 +1,6 @@
 //! Checks passwords and hashes new ones, within the limits on wrong passwords.
 
+use chat_protocol::numeric;
 use chat_state::command::{DirectoryCommand, PasswordKeys};
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
         },
         password_hashing::PasswordJob,
     },
+    types::Identity,
 };
 
 /// Allowed length of a password, in bytes.
@@ -92,6 +94,20 @@ impl SignIns {
         keys: PasswordKeys,
     ) {
         match check.purpose.clone() {
+            // The user may have lost its access while the password was hashed, and must not regain it this way.
+            _ if let Some(Identity { user, session, .. }) = cx.connection().identity()
+                && let Err(reason) = cx.room.admit_session(user, session) =>
+            {
+                cx.close(reason)
+            }
+            CheckPurpose::ResetPassword(_)
+                if !cx
+                    .connection()
+                    .identity()
+                    .is_some_and(|identity| cx.room.is_server_operator(identity.user)) =>
+            {
+                cx.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
+            }
             CheckPurpose::Register(via) => {
                 let command = DirectoryCommand::RegisterAccount { password: keys };
                 cx.propose_account_command(command, PendingKind::Register(via));

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use chat_state::command::{Attestation, Fact, IdentityHash, NameSource};
+use chat_state::{
+    command::{Attestation, Fact, IdentityHash, NameSource},
+    directory::ProviderToken,
+};
 
 use crate::{connection::job_owner::JobOwner, types::ConnectionId};
 
@@ -63,5 +66,15 @@ impl TokenJob {
 impl fmt::Debug for TokenJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TokenJob({:?})", self.connection)
+    }
+}
+
+impl ProviderUser {
+    /// Returns the parts of the token that the admission check needs.
+    pub(super) fn token(&self) -> ProviderToken<'_> {
+        ProviderToken {
+            identities: [&self.identities[..], &self.former_identities].concat(),
+            attestation: Some(&self.attestation),
+        }
     }
 }

@@ -13,7 +13,10 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    commands::feature_tokens::{FeatureTokens, broadcast_feature_tokens},
+    commands::{
+        feature_tokens::{FeatureTokens, broadcast_feature_tokens},
+        suspension::confirm_suspension_change,
+    },
     delivery::{
         Applied,
         archives::{on_channel_archived, on_channel_reopened},
@@ -34,6 +37,7 @@ impl Worker {
     pub(super) fn handle_event(&mut self, applied: Applied<'_>, is_from_this_node: bool) {
         let Applied { shard, proposal, event, requester } = applied;
         self.room.user_activity.record_event(event, self.room.replicas.directory());
+        self.room.record_rights_change(&proposal.command, event);
         self.room.names_cache.record_event(event, &self.room.replicas);
         match &event.kind {
             EventKind::LevelRaised { level } if *level > FeatureLevel::SUPPORTED => {
@@ -49,6 +53,12 @@ impl Worker {
                     broadcast_feature_tokens(&self.room, &mut self.clients, &FeatureTokens::default());
                 }
                 confirm_push_command(&self.room, &mut self.clients, requester);
+            }
+            EventKind::Noted
+                if let Command::Directory(DirectoryCommand::SetSuspended { account, .. }) =
+                    &proposal.command =>
+            {
+                confirm_suspension_change(&self.room, &mut self.clients, requester, account);
             }
             EventKind::Opened { .. }
             | EventKind::SessionOpened { .. }
@@ -128,6 +138,9 @@ impl Worker {
             EventKind::Message { .. } => {
                 self.delivery.deliver_message(&self.room, &mut self.clients, applied);
             }
+            EventKind::ServerBanChanged { is_banned: true, .. } => {
+                self.clients.end_sessions_at_banned_addresses(&self.room)
+            }
             EventKind::PreferencesChanged => {
                 notify_preference_change(&self.room, &mut self.clients, proposal, requester);
             }
@@ -180,14 +193,6 @@ impl Worker {
             EventKind::Attached { user, session, generation, request } => {
                 close_superseded_connection(&self.room, &mut self.clients, *session, *generation);
                 if is_from_this_node && is_own_open_request(&self.room, *request) {
-                    let directory = self.room.replicas.directory();
-                    let is_locked =
-                        directory.account_of(*user).is_some_and(|found| directory.is_locked(&found.name));
-                    if is_locked
-                        && let Some(id) = self.registrations.take_waiting_connection(&self.clients, *request)
-                    {
-                        self.clients.close(&self.room, id, CloseReason::AccountLocked);
-                    }
                     self.resumes.on_session_attached(
                         &self.room,
                         &mut self.clients,

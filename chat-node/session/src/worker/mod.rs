@@ -31,7 +31,7 @@ use crate::{
     registration::Registrations,
     relocation::Relocation,
     resume::Resumes,
-    room::{RoomView, managed_entries::ManagedEntries},
+    room::{RoomView, managed_entries::ManagedEntries, rights_changes::RightsWatcher},
     sign_in::SignIns,
     types::{Counters, Random, SessionConfig, StrictTransport},
 };
@@ -58,6 +58,7 @@ pub struct Worker {
     monitors: Monitors,
     hooks: Hooks,
     files: Files,
+    rights_watcher: RightsWatcher,
 
     reorder_buffer: ReorderBuffer,
     next_nonce: u64,
@@ -92,6 +93,7 @@ impl Worker {
             monitors: Monitors::default(),
             hooks: Hooks::default(),
             files: Files::default(),
+            rights_watcher: RightsWatcher::default(),
             reorder_buffer: ReorderBuffer::default(),
             next_nonce: nonce,
             stop_reason: None,
@@ -105,6 +107,7 @@ impl Worker {
         let created = std::mem::take(&mut self.room.config.created);
         let previous_tokens = feature_tokens(&self.room);
         self.room.config = SessionConfig { worker: self.room.config.worker, created, ..config };
+        self.room.rights_changes.record_all_users();
         broadcast_feature_tokens(&self.room, &mut self.clients, &previous_tokens);
     }
 
@@ -128,6 +131,7 @@ impl Worker {
     /// The node's [`BackgroundJobs`](crate::BackgroundJobs) must get a clone of the same list.
     pub fn set_managed_accounts(&mut self, entries: Option<ManagedEntries>) {
         self.room.managed_entries = entries;
+        self.room.rights_changes.record_all_users();
     }
 
     pub(crate) fn room(&self) -> &RoomView {

@@ -45,12 +45,29 @@ impl Worker {
         for id in due {
             self.tick_connection(id, now);
         }
+        if part == 0 {
+            self.recheck_changed_users();
+        }
         self.retry_delayed_sign_ins();
         self.room.tick_backlog();
         self.run_address_queues();
         self.clients.schedule_retries();
         self.relocation.tick(&self.room, &mut self.clients, movable, part == 0);
         self.run_ready_connections();
+    }
+
+    /// Repeats the admission check for this node's users whose rights may have changed.
+    fn recheck_changed_users(&mut self) {
+        let directory = self.room.replicas.directory();
+        // The table of connections omits a resumed session until it has caught up.
+        let is_on_this_node = |user| {
+            let sessions = directory.user(user).into_iter().flat_map(|user| &user.sessions);
+            sessions
+                .filter_map(|id| directory.session(*id))
+                .any(|session| session.incarnation == self.room.incarnation)
+        };
+        let users = self.rights_watcher.take_changed_users(&self.room, is_on_this_node);
+        self.clients.end_denied_sessions(&self.room, &users);
     }
 
     fn retry_delayed_sign_ins(&mut self) {
@@ -75,11 +92,6 @@ impl Worker {
     }
 
     fn tick_connection(&mut self, id: ConnectionId, now: Now) {
-        if let Phase::Ready(identity) = self.clients.connections.get(id).phase()
-            && !self.room.is_session_allowed(identity.user, identity.session)
-        {
-            return self.clients.close(&self.room, id, CloseReason::SignInExpired);
-        }
         if must_leave_operator_reserve(&self.room, &self.clients, id) {
             return reject_for_lack_of_capacity(&self.room, &mut self.clients, id);
         }

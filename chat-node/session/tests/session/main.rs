@@ -16,6 +16,7 @@ mod outages;
 mod push;
 mod rate_limits;
 mod released;
+mod revocations;
 mod rights;
 mod search;
 mod sign_in_limits;

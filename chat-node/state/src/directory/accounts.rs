@@ -12,6 +12,7 @@ use crate::{
         absent_users::{AbsentUsers, MAX_ABSENCE_MS, NEVER_EXPIRES},
         account_links::{AccountIndex, AccountLinks},
         account_numbers::{AccountNumbers, ErasureTargets},
+        admission::TokenCutoffs,
         apply::Effect,
         attestations::{Attestations, OwnerChange},
         devices::Devices,
@@ -19,6 +20,8 @@ use crate::{
         managed_accounts::PendingAccountDeletions,
         push::PushState,
         read_markers::ReadMarkers,
+        shared_password::SharedPasswordGuests,
+        suspensions::Suspensions,
     },
     entry::Origin,
     event::EventKind,
@@ -29,7 +32,7 @@ use crate::{
 };
 
 /// Maximum number of accounts in a room.
-const MAX_ACCOUNTS: usize = 1_000_000;
+pub(super) const MAX_ACCOUNTS: usize = 1_000_000;
 
 /// All accounts of a room, with their credentials and signed-in users.
 ///
@@ -73,6 +76,12 @@ pub struct Accounts {
     pub(super) numbers: AccountNumbers,
     #[serde(skip)]
     pub(super) push: PushState,
+    #[serde(skip)]
+    pub(super) suspensions: Suspensions,
+    #[serde(skip)]
+    pub(super) token_cutoffs: TokenCutoffs,
+    #[serde(skip)]
+    pub(super) shared_password_guests: SharedPasswordGuests,
     /// Index from case-folded account name to its signed-in users. Derived from `signed_in`.
     #[serde(skip)]
     users: AccountIndex<UserId>,
@@ -179,6 +188,7 @@ impl Accounts {
         self.numbers.share_names(share_name);
         self.numbers.rebuild_index();
         self.push.rebuild_index();
+        self.suspensions.rebuild_index();
         self.rebuild_displaced_users();
     }
 
@@ -190,6 +200,7 @@ impl Accounts {
     }
 
     fn remove_sign_in(&mut self, user: UserId) {
+        self.shared_password_guests.remove(user);
         if let Some(UserSignIn { account, .. }) = self.signed_in.remove(&user) {
             self.users.remove(account, user);
         }
@@ -238,7 +249,7 @@ impl Accounts {
 
     /// Schedules all disconnected users of the account `name` for removal from the room. A background job
     /// performs the removal.
-    fn schedule_close_of_absent_users(&mut self, name: &str) {
+    pub(super) fn schedule_close_of_absent_users(&mut self, name: &str) {
         for user in self.users.values_of(name) {
             if self.absent.contains(user) {
                 self.absent.insert(user, 0);
@@ -421,6 +432,7 @@ impl Directory {
         if self.accounts.accounts.len() >= MAX_ACCOUNTS {
             return Err(Refusal::ListFull);
         }
+        self.recheck_admission(name, None)?;
         self.save_account(name, Some(password), AccountKind::Registered);
         Ok(())
     }
@@ -457,8 +469,7 @@ impl Directory {
         (Some(user), EventKind::AccountChanged { user, prefix, account: name.map(|name| name.to_string()) })
     }
 
-    /// Opens a session for a new client. `signed_in` holds the client's account and proof of authentication,
-    /// or is `None` for a guest.
+    /// Opens a session for a client that has signed in.
     ///
     /// If a user of the same account already has the requested nick, the session is added to that user.
     /// Otherwise, a new user is created.
@@ -466,10 +477,9 @@ impl Directory {
         &mut self,
         node: Incarnation,
         open: &OpenSession,
-        signed_in: Option<SignIn<'_>>,
+        signed_in: SignIn<'_>,
         host_key: Option<&HostKey>,
     ) -> Result<Effect, Refusal> {
-        let Some(signed_in) = signed_in else { return self.open_user(node, open, None, host_key) };
         let account = self.validate_sign_in(signed_in, None)?;
         if let Some(user) = self.message_recipient(&folded(&open.nick))
             && self.accounts.account_name_of(user) == Some(&account)
@@ -501,6 +511,7 @@ impl Directory {
     ) -> Result<String, Refusal> {
         let present = user.and_then(|user| self.accounts.account_name_of(user));
         let name = self.accounts.validate_sign_in(signed_in, present)?;
+        self.recheck_admission(&name, signed_in.provider_token().as_ref())?;
         let limit = usize::from(self.settings().limits.nick_length);
         if self.accounts.accounts.contains_key(name.as_str()) || is_valid_nick(signed_in.account, limit) {
             Ok(name)
@@ -525,6 +536,7 @@ impl Directory {
         };
         if owner == OwnerChange::Replaced {
             self.accounts.identities.remove_account(account);
+            self.end_operator_grants(account, None);
         }
         if owner != OwnerChange::Unchanged {
             self.save_account(signed_in.account, None, AccountKind::Identified);
@@ -560,6 +572,7 @@ impl Directory {
             nicks: current_users.iter().filter_map(|user| Some(self.user(*user)?.nick.clone())).collect(),
             users: self.former_users(&account).chain(current_users).collect(),
         });
+        self.revoke_provider_tokens(&folded(&account));
         let users = self.accounts.delete_with_erasure(&folded(&account), erased);
         Ok((Some(user), EventKind::AccountDeleted { account, users }))
     }
@@ -606,6 +619,9 @@ impl Directory {
     ) -> Result<Effect, Refusal> {
         let by = origin.user;
         self.require_server_operator(by)?;
+        if password.is_none() && self.is_suspended(name) {
+            return Err(Refusal::AccountSuspended);
+        }
         if password.is_none()
             && let Some(deleted) = self.delete_locked_account(name)
         {
@@ -620,6 +636,7 @@ impl Directory {
             self.change_password(&account, password, origin)?;
             EventKind::PasswordChanged { account }
         } else {
+            self.revoke_provider_tokens(&folded(&account));
             let users = self.accounts.delete(&folded(&account));
             EventKind::AccountDeleted { account, users }
         };

@@ -25,6 +25,8 @@ pub enum DirectoryAction<'a> {
     Open {
         open: &'a OpenSession,
         signed_in: Option<SignIn<'a>>,
+        /// Set if the client is a guest who has entered the shared password.
+        shared_password: Option<SignIn<'a>>,
         host_key: Option<&'a HostKey>,
     },
     Attach(&'a AttachSession),
@@ -161,6 +163,12 @@ pub enum UserAction<'a> {
     },
     SignOutEverywhere,
     SignOutAllUsers,
+    Suspend {
+        account: &'a str,
+    },
+    Unsuspend {
+        account: &'a str,
+    },
     Announce {
         text: &'a str,
     },

@@ -80,6 +80,9 @@ impl Directory {
         };
         match effect {
             Ok((actor, kind)) => {
+                if let EventKind::AccountDeleted { account, .. } = &kind {
+                    self.end_operator_grants(account, None);
+                }
                 self.state.common.count_user_change(proposal, &kind);
                 Outcome::Applied(self.record_event(proposal.directory_position, actor, kind))
             }
@@ -127,7 +130,10 @@ impl Directory {
             }
             // `apply_one` handles registrations.
             DirectoryAction::RegisterNode { .. } => Err(Refusal::Malformed),
-            DirectoryAction::Open { open, signed_in, host_key } => {
+            DirectoryAction::Open { open, signed_in: None, shared_password, host_key } => {
+                self.open_as_guest(proposal, open, shared_password, host_key)
+            }
+            DirectoryAction::Open { open, signed_in: Some(signed_in), host_key, .. } => {
                 self.open_with_sign_in(node, open, signed_in, host_key)
             }
             DirectoryAction::Attach(attach) => self.attach(node, attach),
@@ -193,6 +199,8 @@ impl Directory {
             UserAction::ForgetDevice { account, token } => self.forget_device(by, account, token),
             UserAction::SignOutEverywhere => self.sign_out_everywhere(by),
             UserAction::SignOutAllUsers => self.sign_out_all_users(origin),
+            UserAction::Suspend { account } => self.suspend(by, account),
+            UserAction::Unsuspend { account } => self.unsuspend(by, account),
             UserAction::Announce { text } => self.announce(by, text),
             UserAction::Kill { user, reason } => self.kill(by, user, reason),
             UserAction::BanFromServer { mask, seconds, reason } => {
@@ -239,6 +247,10 @@ impl Directory {
                 }
                 if enables(Feature::AwayStatus) {
                     self.copy_away_to_sessions();
+                }
+                if enables(Feature::AccessRevocation) {
+                    self.record_existing_guests();
+                    self.record_missing_operator_accounts();
                 }
                 self.generate_data_id();
                 self.detached = DetachedSessions::from_state(&self.state, &self.hidden_hosts);

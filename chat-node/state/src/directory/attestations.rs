@@ -1,6 +1,5 @@
-//! The latest claims (attestations) of the identity provider about each account's owner, and the server
-//! operators whose status depends on those claims. Nodes check the claims against the rules in their
-//! configuration.
+//! The latest claims (attestations) of the identity provider about each account's owner. Nodes check the claims
+//! against the rules in their configuration.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,8 +23,8 @@ pub(super) struct Attestations {
     /// The claims for each account, keyed by case-folded name. An account has no entry if its owner has not
     /// signed in since the room began to record claims.
     accounts: SharedMap<Arc<str>, Arc<AttestedAccount>>,
-    /// Users who are server operators because of the identity provider's claims, each with the account that
-    /// grants the status.
+    /// The account that grants each server operator's status. `server_operators.rs` maintains this table, which is here
+    /// because of its place in the snapshot format.
     pub(super) server_operators: BTreeMap<UserId, String>,
 }
 
@@ -35,7 +34,7 @@ pub struct AttestedAccount {
     /// When the owner last presented a token with these claims, in Unix milliseconds.
     ///
     /// The time excludes any recent forward jump of the clock, which may still turn out to be an error.
-    presented_at_ms: u64,
+    pub presented_at_ms: u64,
     /// Whether the account's name was derived from an email address.
     pub is_named_by_address: bool,
     /// The position of the event in which an administrator last linked the account to a different identity,
@@ -76,10 +75,9 @@ impl Directory {
         self.accounts.attestations.accounts.get(folded(account).as_str()).map(|attested| &**attested)
     }
 
-    /// Returns the age of the claims in `attested`: the time in milliseconds since the account's owner last
-    /// presented a token that contained them.
-    pub fn attestation_age_ms(&self, attested: &AttestedAccount, now_ms: u64) -> u64 {
-        self.state.common.unconfirmed_jump.corrected_time_ms(now_ms).saturating_sub(attested.presented_at_ms)
+    /// Converts the Unix time `now_ms` to the clock by which claims expire, which ignores unconfirmed forward jumps.
+    pub fn aging_time_ms(&self, now_ms: u64) -> u64 {
+        self.state.common.unconfirmed_jump.corrected_time_ms(now_ms)
     }
 
     /// Returns whether `session` belongs to a previous owner of `account`.
@@ -88,12 +86,6 @@ impl Directory {
     /// identity.
     pub fn is_session_of_former_owner(&self, account: &str, session: SessionId) -> bool {
         self.attested(account).is_some_and(|attested| session.0 < attested.linked_at.0)
-    }
-
-    /// Returns the users who are server operators because of the identity provider's claims, each with the
-    /// name of the account that grants the status.
-    pub fn provider_operators(&self) -> &BTreeMap<UserId, String> {
-        &self.accounts.attestations.server_operators
     }
 
     /// Records a sign-in through the identity provider: stores the user's claims, and links the user's

@@ -98,6 +98,7 @@ impl Directory {
     pub(super) fn sign_out_everywhere(&mut self, by: UserId) -> Result<Effect, Refusal> {
         let account = self.accounts.account_name_of(by).ok_or(Refusal::NotSignedIn)?.to_owned();
         self.accounts.sign_out_devices(&account);
+        self.revoke_provider_tokens(&account);
         Ok((Some(by), EventKind::SignedOut { sessions: self.close_sessions_of(&account, None)? }))
     }
 
@@ -106,6 +107,7 @@ impl Directory {
         self.require_server_operator(by.user)?;
         self.accounts.devices = Devices::default();
         self.accounts.push.remove_all_devices();
+        self.revoke_all_provider_tokens();
         self.sign_out_devices_of_pending_deletions();
         // An always-on user would keep this status without a session.
         self.accounts.server_operators.retain(|user| *user == by.user);
@@ -136,6 +138,8 @@ impl Directory {
         account: &str,
         except: Option<SessionId>,
     ) -> Result<Vec<SessionId>, Refusal> {
+        let remaining_user = except.and_then(|session| Some(self.session(session)?.user));
+        self.end_operator_grants(account, remaining_user);
         self.close_sessions_of_users(self.users_of_account(account), except)
     }
 

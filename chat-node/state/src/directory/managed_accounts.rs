@@ -136,9 +136,10 @@ impl Directory {
         self.pending_account_deletion(name).is_some_and(|aside| aside.account.is_managed())
     }
 
-    /// Returns whether `name` is a managed account that has no credentials, so that no one can sign in to it.
+    /// Returns whether no one can sign in to the account `name`, because it is suspended, or is a managed account
+    /// without credentials.
     pub fn is_locked(&self, name: &str) -> bool {
-        self.is_managed_with_credentials(name, &Credentials::default())
+        self.is_suspended(name) || self.is_managed_with_credentials(name, &Credentials::default())
     }
 
     /// Returns whether the account `name` is managed through the configuration and has exactly these
@@ -352,6 +353,13 @@ impl Directory {
     /// Revokes the device tokens that would become valid again if a pending deletion were cancelled.
     pub(super) fn sign_out_devices_of_pending_deletions(&mut self) {
         for aside in self.accounts.pending_deletions.values_mut() {
+            Arc::make_mut(aside).sign_in_methods.devices = DevicesOfAccount::default();
+        }
+    }
+
+    /// Like [`Self::sign_out_devices_of_pending_deletions`], for the account with the case-folded name `key`.
+    pub(super) fn sign_out_devices_of_pending_deletion(&mut self, key: &str) {
+        if let Some(aside) = self.accounts.pending_deletions.get_mut(key) {
             Arc::make_mut(aside).sign_in_methods.devices = DevicesOfAccount::default();
         }
     }

@@ -7,6 +7,7 @@
 //!   `preferences.rs`, `profiles.rs`.
 //! - Sign-in methods: `certificates.rs`, `devices.rs`, `account_links.rs`, and for identity providers
 //!   `attestations.rs`.
+//! - Who may connect: `admission.rs`, `suspensions.rs`, `shared_password.rs`.
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
@@ -19,6 +20,7 @@ mod account_links;
 mod account_numbers;
 mod accounts;
 mod action;
+mod admission;
 mod apply;
 mod attestations;
 mod away;
@@ -41,8 +43,10 @@ mod read_markers;
 mod server_bans;
 mod server_operators;
 mod sessions;
+mod shared_password;
 mod snapshot;
 mod stored_commands;
+mod suspensions;
 mod tolerance;
 mod users;
 
@@ -58,6 +62,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     accounts::{Account, AccountKind, Accounts},
     action::{DirectoryAction, Proof, SignIn, UserAction},
+    admission::ProviderToken,
     attestations::AttestedAccount,
     away::BACKGROUND_AWAY_MESSAGE,
     data_id::DataId,

@@ -1,13 +1,13 @@
 //! Server bans, which prevent matching clients from connecting to the room.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
-use chat_protocol::mask::{Mask, matches_user};
+use chat_protocol::mask::{ACCOUNT_PREFIX, Mask, matches_user};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     command::OpenSession,
-    directory::{Directory, PushSubscription, apply::Effect},
+    directory::{Directory, PushSubscription, User, apply::Effect},
     event::EventKind,
     ids::UserId,
     names::{folded, truncate},
@@ -53,7 +53,7 @@ impl Directory {
         account: Option<&str>,
     ) -> Result<(), Refusal> {
         let prefixes = [&open.host, shown_host].map(|host| format!("{}!{}@{host}", open.nick, open.username));
-        match self.find_matching_ban(&prefixes, account) {
+        match self.find_matching_ban(&prefixes, account, self.time_ms()) {
             Some(ban) => Err(Refusal::BannedFromServer { reason: ban.reason.clone() }),
             None => Ok(()),
         }
@@ -68,23 +68,54 @@ impl Directory {
         nick: &str,
         address: &str,
         account: Option<&str>,
+        now_ms: u64,
     ) -> Option<&ServerBan> {
-        let shown = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
-        let user = account.unwrap_or("*");
-        let prefixes =
-            [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!{user}@{host}"));
-        self.find_matching_ban(&prefixes, account)
+        let prefixes = self.prefixes_at(nick, account.unwrap_or("*"), address);
+        self.find_matching_ban(&prefixes, account, now_ms)
+    }
+
+    /// Returns a server ban that matches `user` when it connects from `address`.
+    pub fn find_ban_for_user(&self, user: UserId, address: &str, now_ms: u64) -> Option<&ServerBan> {
+        let User { nick, username, .. } = self.user(user).filter(|_| !self.server_bans.is_empty())?;
+        self.find_matching_ban(
+            &self.prefixes_at(nick, username, address),
+            self.accounts.account_name_of(user),
+            now_ms,
+        )
+    }
+
+    /// Returns `nick!username@host` with the real `address` and with its hidden host.
+    fn prefixes_at(&self, nick: &str, username: &str, address: &str) -> [String; 2] {
+        let hidden = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
+        [address, hidden.as_deref().unwrap_or(address)].map(|host| format!("{nick}!{username}@{host}"))
     }
 
     /// Returns whether a server ban matches `account`, or the client that registered its push subscription.
-    pub fn is_subscriber_banned(&self, account: &str, subscription: &PushSubscription) -> bool {
+    pub fn is_subscriber_banned(&self, account: &str, subscription: &PushSubscription, now_ms: u64) -> bool {
         let (nick_and_user, shown_host) = subscription.prefix.rsplit_once('@').unwrap_or_default();
         let hosts = [shown_host, subscription.address.as_deref().unwrap_or(shown_host)];
-        self.find_matching_ban(&hosts.map(|host| format!("{nick_and_user}@{host}")), Some(account)).is_some()
+        self.find_matching_ban(&hosts.map(|host| format!("{nick_and_user}@{host}")), Some(account), now_ms)
+            .is_some()
     }
 
-    fn find_matching_ban(&self, prefixes: &[String; 2], account: Option<&str>) -> Option<&ServerBan> {
-        self.server_bans().find(|ban| matches_user(&ban.mask, prefixes.iter().map(String::as_str), account))
+    /// Returns a ban of the form `~a:NAME` that matches `account`.
+    pub(super) fn find_account_ban(&self, account: &str, now_ms: u64) -> Option<&ServerBan> {
+        let from_prefix =
+            self.server_bans.range::<str, _>((Bound::Included(ACCOUNT_PREFIX), Bound::Unbounded));
+        let mut account_bans =
+            from_prefix.take_while(|(mask, _)| mask.starts_with(ACCOUNT_PREFIX)).map(|(_, ban)| &**ban);
+        account_bans.find(|ban| !ban.is_expired(now_ms) && matches_user(&ban.mask, [], Some(account)))
+    }
+
+    /// Returns a matching ban that has not expired at `now_ms`. The shard's own clock stands still while it has no entries.
+    fn find_matching_ban(
+        &self,
+        prefixes: &[String; 2],
+        account: Option<&str>,
+        now_ms: u64,
+    ) -> Option<&ServerBan> {
+        let mut unexpired = self.server_bans().filter(|ban| !ban.is_expired(now_ms));
+        unexpired.find(|ban| matches_user(&ban.mask, prefixes.iter().map(String::as_str), account))
     }
 
     pub(super) fn ban_from_server(

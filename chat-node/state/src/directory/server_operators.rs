@@ -20,6 +20,37 @@ impl Directory {
         self.accounts.server_operators.len()
     }
 
+    pub fn server_operators(&self) -> impl Iterator<Item = UserId> {
+        self.accounts.server_operators.iter().copied()
+    }
+
+    /// Returns the name of the account that grants a user's server operator status.
+    ///
+    /// With [`Feature::AccessRevocation`], a status without an account has ended, and a background job revokes it. At
+    /// lower levels, its account is unknown.
+    pub fn operator_account(&self, user: UserId) -> Option<&str> {
+        self.accounts.attestations.server_operators.get(&user).map(String::as_str)
+    }
+
+    /// Ends the server operator status that `account` has granted to users other than `except`, because the credentials
+    /// that they presented are no longer valid. They need not be signed in to the account.
+    pub(super) fn end_operator_grants(&mut self, account: &str, except: Option<UserId>) {
+        if self.level().supports(Feature::AccessRevocation) {
+            let grants = &mut self.accounts.attestations.server_operators;
+            grants.retain(|user, name| Some(*user) == except || !name.eq_ignore_ascii_case(account));
+        }
+    }
+
+    /// Assumes that a status whose account is unknown comes from the user's own account. Called when the feature level
+    /// is raised.
+    pub(super) fn record_missing_operator_accounts(&mut self) {
+        for user in self.accounts.server_operators.clone() {
+            if let Some(name) = self.account_of(user).map(|account| account.name.to_string()) {
+                self.accounts.attestations.server_operators.entry(user).or_insert(name);
+            }
+        }
+    }
+
     pub(super) fn add_server_operator(&mut self, user: UserId, account: Option<&str>) -> Effect {
         self.accounts.server_operators.insert(user);
         match account {
@@ -38,7 +69,7 @@ impl Directory {
     }
 
     pub(super) fn revoke_server_operator(&mut self, user: UserId) -> Result<Effect, Refusal> {
-        if !self.provider_operators().contains_key(&user) {
+        if self.operator_account(user).is_none() && !self.level().supports(Feature::AccessRevocation) {
             return Err(Refusal::NoChange);
         }
         self.remove_server_operator(user)

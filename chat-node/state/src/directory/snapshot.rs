@@ -157,6 +157,10 @@ impl Snapshot {
         if self.level().supports(Feature::Profiles) {
             encode_extension(&mut bytes, &self.profiles);
         }
+        if self.level().supports(Feature::AccessRevocation) {
+            let Accounts { suspensions, token_cutoffs, shared_password_guests, .. } = &self.accounts;
+            encode_extension(&mut bytes, &(suspensions, token_cutoffs, shared_password_guests));
+        }
         bytes
     }
 }
@@ -212,6 +216,8 @@ impl Directory {
         state.restore_quit_causes(&decode_extension(level.supports(Feature::QuitCauses), &mut added)?);
         let memory_shortages = decode_extension(level.supports(Feature::MemoryShortages), &mut added)?;
         let profiles = decode_extension(level.supports(Feature::Profiles), &mut added)?;
+        (accounts.suspensions, accounts.token_cutoffs, accounts.shared_password_guests) =
+            decode_extension(level.supports(Feature::AccessRevocation), &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));

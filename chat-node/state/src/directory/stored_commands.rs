@@ -8,7 +8,7 @@ use crate::{
         ProviderProfile, QuitCause, SignInProof, SignedIn,
     },
     compatibility,
-    directory::{Account, AccountKind, DirectoryAction, Proof, SignIn, UserAction},
+    directory::{Account, DirectoryAction, Proof, SignIn, UserAction},
     ids::{Generation, SessionId, UserId},
 };
 
@@ -23,10 +23,16 @@ impl CommandEncoder {
         self,
         open: OpenSession,
         signed_in: Option<SignedIn>,
+        shared_password: Option<SignedIn>,
         host_key: Option<HostKey>,
     ) -> DirectoryCommand {
         let open = Box::new(open);
-        if signed_in.is_some() || host_key.is_some() {
+        if let Some(shared) = shared_password
+            && signed_in.is_none()
+            && self.level.supports(Feature::AccessRevocation)
+        {
+            DirectoryCommand::OpenWithSharedPassword { shared, host_key, open }
+        } else if signed_in.is_some() || host_key.is_some() {
             DirectoryCommand::OpenWithIdentity { signed_in, host_key, open }
         } else {
             DirectoryCommand::Open(open)
@@ -56,7 +62,7 @@ impl CommandEncoder {
     }
 
     pub fn become_server_operator(self, account: &Account) -> DirectoryCommand {
-        if account.kind == AccountKind::Identified && self.level.supports(Feature::SignInRules) {
+        if self.level.supports(Feature::SignInRules) {
             DirectoryCommand::Provider(ProviderCommand::GrantServerOperator {
                 account: account.name.to_string(),
             })
@@ -84,10 +90,17 @@ impl<'a> From<&'a DirectoryCommand> for DirectoryAction<'a> {
     fn from(command: &'a DirectoryCommand) -> Self {
         use DirectoryCommand as Stored;
         match command {
-            Stored::Open(open) => Self::Open { open, signed_in: None, host_key: None },
+            Stored::Open(open) => Self::Open { open, signed_in: None, shared_password: None, host_key: None },
             Stored::OpenWithIdentity { signed_in, host_key, open } => Self::Open {
                 open,
                 signed_in: signed_in.as_ref().map(SignIn::from),
+                shared_password: None,
+                host_key: host_key.as_ref(),
+            },
+            Stored::OpenWithSharedPassword { shared, host_key, open } => Self::Open {
+                open,
+                signed_in: None,
+                shared_password: Some(shared.into()),
                 host_key: host_key.as_ref(),
             },
             Stored::Detach { session, generation, reason } => {
@@ -183,6 +196,12 @@ impl<'a> From<&'a DirectoryCommand> for DirectoryAction<'a> {
                 Self::User(UserAction::ForgetDevice { account, token })
             }
             Stored::SignOutEverywhere => Self::User(UserAction::SignOutEverywhere),
+            Stored::SetSuspended { account, is_suspended: true } => {
+                Self::User(UserAction::Suspend { account })
+            }
+            Stored::SetSuspended { account, is_suspended: false } => {
+                Self::User(UserAction::Unsuspend { account })
+            }
             Stored::SignOutAllUsers => Self::User(UserAction::SignOutAllUsers),
             Stored::Announce { text } => Self::User(UserAction::Announce { text }),
             Stored::Kill { user, reason } => Self::User(UserAction::Kill { user: *user, reason }),

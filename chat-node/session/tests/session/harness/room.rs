@@ -37,7 +37,7 @@ const SNAPSHOT_EVERY_LINES: u64 = 11;
 
 pub(crate) struct Room {
     pub(crate) worker: Worker,
-    background_jobs: BackgroundJobs,
+    pub(crate) background_jobs: BackgroundJobs,
     config: SessionConfig,
     /// The settings with which the node next starts.
     pub(crate) settings: Settings,

@@ -19,6 +19,8 @@ fn count(room: &mut Room, operation: impl FnOnce(&mut Room)) -> u64 {
 
 /// Measures the operations of a client with `capabilities` in `#town`, whose other members are `crowd`.
 fn measure(room: &mut Room, crowd: &[ConnectionId], capabilities: &str) -> Vec<(&'static str, u64)> {
+    // The rights of the new users are checked once.
+    room.advance_time(2_000);
     // The first member list fills the cache.
     let first = connect(room, "first", capabilities);
     room.run(first, &["JOIN #town"]);

@@ -15,7 +15,7 @@ use chat_state::{
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
 /// Number of account actions that `run_account_step` supports.
-pub const ACTION_COUNT: u8 = 20;
+pub const ACTION_COUNT: u8 = 22;
 
 fn password(n: usize) -> PasswordKeys {
     let byte = n as u8;
@@ -91,6 +91,11 @@ impl Scenario {
                 password: password(n),
             },
             19 => DirectoryCommand::SetDisplayName { name: (n > 0).then(|| format!("Zoë {n}")) },
+            20 | 21 => {
+                self.room
+                    .directory_request(client, DirectoryCommand::SetServerOperator { is_operator: true });
+                DirectoryCommand::SetSuspended { account: NICKS[n].into(), is_suspended: kind == 20 }
+            }
             11 => return self.run_account_cleanup_jobs(client),
             _ => return self.change_registration(client, kind, n),
         };

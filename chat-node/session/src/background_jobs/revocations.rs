@@ -1,0 +1,110 @@
+//! Revokes the rights whose source has ended: sessions, server operator status, and ranks and memberships in channels.
+//!
+//! This is the leader's job. Many sources are in the configuration, however, and the leader may be the last node to read
+//! a new configuration. For a while after such a change, the other nodes therefore revoke whatever the leader has left.
+
+use std::collections::BTreeMap;
+
+use chat_state::{
+    command::{Command, DisconnectAction},
+    ids::{ShardId, UserId},
+};
+
+use crate::{
+    background_jobs::{
+        managed_accounts::SECRET_PROPAGATION_MS,
+        requests::{Job, JobRequests},
+    },
+    room::{RoomView, rights_changes::RightsWatcher},
+};
+
+/// How long a node waits for the responsible node to act: the leader, or the node that has a session's connection. The
+/// jobs run once a second, so this is two runs.
+const TAKEOVER_DELAY_MS: u64 = 1_500;
+
+#[derive(Default)]
+pub(super) struct Revocations {
+    watcher: RightsWatcher,
+    /// The users whose rights may differ from their sources, each with the monotonic time at which that was noticed.
+    unsettled: BTreeMap<UserId, u64>,
+    /// The revision of this node's configuration at the previous run.
+    revision: Option<u64>,
+    /// The monotonic time until which the leader may still have an earlier revision.
+    propagated_at_ms: u64,
+}
+
+impl Revocations {
+    /// Proposes the revocations that are due. `revision` is the revision of this node's configuration file, if it has one.
+    pub(super) fn run(
+        &mut self,
+        room: &RoomView,
+        revision: Option<u64>,
+        is_leader: bool,
+        job_requests: &mut JobRequests<'_>,
+    ) {
+        let directory = room.replicas.directory();
+        let now_ms = job_requests.now.monotonic_ms;
+        if self.revision != revision {
+            self.revision = revision;
+            self.propagated_at_ms = now_ms + SECRET_PROPAGATION_MS;
+        }
+        // An outdated configuration would revoke the rights that the latest one grants.
+        let is_outdated = revision.is_some_and(|revision| revision < directory.settings().revision);
+        let is_responsible = is_leader || now_ms < self.propagated_at_ms;
+        if is_outdated || !is_responsible {
+            self.watcher = RightsWatcher::default();
+            self.unsettled.clear();
+            return;
+        }
+        for user in self.watcher.take_changed_users(room, |user| directory.user(user).is_some()) {
+            self.unsettled.entry(user).or_insert(now_ms);
+        }
+        for (user, since_ms) in std::mem::take(&mut self.unsettled) {
+            let is_overdue = now_ms >= since_ms + TAKEOVER_DELAY_MS;
+            let waits_for_leader = !is_leader && !is_overdue;
+            if waits_for_leader || revoke_ended_rights(room, user, is_overdue, job_requests) {
+                self.unsettled.insert(user, since_ms);
+            }
+        }
+    }
+}
+
+/// Proposes to revoke the rights of `user` whose source has ended, and returns whether there are any.
+///
+/// A connected session is ended only if `is_overdue`, because its own node can tell the client the reason.
+fn revoke_ended_rights(
+    room: &RoomView,
+    user: UserId,
+    is_overdue: bool,
+    job_requests: &mut JobRequests<'_>,
+) -> bool {
+    let directory = room.replicas.directory();
+    let Some(found) = directory.user(user) else { return false };
+    let mut has_ended_rights = false;
+    for &id in &found.sessions {
+        let (Some(session), Err(reason)) = (directory.session(id), room.admit_session(user, id)) else {
+            continue;
+        };
+        has_ended_rights = true;
+        if session.is_detached() || is_overdue {
+            let command = directory.encoder().disconnect(
+                id,
+                session.generation,
+                DisconnectAction::Close,
+                reason.quit_cause(),
+                reason.text().into_owned(),
+            );
+            job_requests.request_once(
+                Job::EndSession(id, session.generation),
+                ShardId::DIRECTORY,
+                Command::Directory(command),
+            );
+        }
+    }
+    if room.has_revoked_operator_rights(user) {
+        has_ended_rights = true;
+        let command = Command::Directory(directory.encoder().revoke_server_operator(user));
+        job_requests.request_once(Job::EndServerOperator(user), ShardId::DIRECTORY, command);
+    }
+    has_ended_rights
+}

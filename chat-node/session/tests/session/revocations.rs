@@ -1,0 +1,174 @@
+//! Rights end with their source: a setting, the shared password, an account or a provider's token.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use chat_features::FeatureLevel;
+use chat_session::{ConnectionId, Framing, SettingsRevision};
+use chat_state::{leadership::Leadership, settings::Settings};
+use contract::config::ConnectionLimits;
+
+use crate::harness::room::Room;
+
+/// The time within which a right must end.
+const DEADLINE_MS: u64 = 5_000;
+
+/// Returns a room that requires an account or the shared password, and its server operator ann.
+fn new_room(level: FeatureLevel) -> (Room, ConnectionId) {
+    let limits = ConnectionLimits { command_burst: 1_000, ..ConnectionLimits::default() };
+    let mut room = Room::new(1, Settings::default(), limits, level, |config| {
+        config.server_operators = vec!["ann".into()];
+        config.account_required = true;
+        config.guest_account = Some("everybody".into());
+        config.identity_provider = Some("https://login.example".into());
+    });
+    for account in ["ann", "ben", "everybody"] {
+        room.manage_account(account, Some("correct-horse"));
+    }
+    let (ann, _) = connect(&mut room, "ann", "192.0.2.1", &["PASS correct-horse"]);
+    assert!(room.run(ann, &["OPER ann"]).contains(" 381 "));
+    (room, ann)
+}
+
+/// Connects after sending `credentials`, and returns the connection and its output.
+fn connect(room: &mut Room, nick: &str, host: &str, credentials: &[&str]) -> (ConnectionId, String) {
+    let id = room.connect(host, Framing::Tcp, false);
+    let nick = format!("NICK {nick}");
+    let lines = [
+        &["CAP REQ :batch message-tags chatroom.dev/resume"],
+        credentials,
+        &[&nick, "USER u 0 * :U", "CAP END"],
+    ]
+    .concat();
+    (id, room.run(id, &lines))
+}
+
+/// Connects as the provider's user eve, with a token that was issued at `issued_ms`.
+fn connect_eve(room: &mut Room, nick: &str, issued_ms: u64) -> (ConnectionId, String) {
+    let message = STANDARD.encode(format!("n,,\x01auth=Bearer 1/eve/iat={}\x01\x01", issued_ms / 1000));
+    connect(
+        room,
+        nick,
+        "192.0.2.5",
+        &["AUTHENTICATE OAUTHBEARER", &format!("AUTHENTICATE {message}"), "AUTHENTICATE AQ=="],
+    )
+}
+
+/// Tries to resume the session whose token is in `output`, and returns the new connection if that succeeds.
+fn resume(room: &mut Room, output: &str, host: &str) -> Option<ConnectionId> {
+    let token =
+        output.split("RESUME TOKEN ").nth(1).and_then(|rest| rest.split_whitespace().next()).expect(output);
+    let id = room.connect(host, Framing::Tcp, false);
+    let output = room.run(
+        id,
+        &["CAP REQ :batch message-tags chatroom.dev/resume", &format!("RESUME {token} *"), "CAP END"],
+    );
+    output.contains("RESUME SUCCESS").then_some(id)
+}
+
+fn is_operator(room: &mut Room, id: ConnectionId) -> bool {
+    room.run(id, &["WALLOPS :test"]).contains("WALLOPS :test")
+}
+
+#[test]
+fn a_demoted_operator_needs_a_new_oper_even_if_the_setting_returns() {
+    for level in [FeatureLevel(5), FeatureLevel(7), FeatureLevel::SUPPORTED] {
+        let (mut room, ann) = new_room(level);
+        let (ben, _) = connect(&mut room, "ben", "192.0.2.2", &["PASS correct-horse"]);
+        room.run(ben, &["OPER ann correct-horse"]);
+        room.reconfigure(|config| config.server_operators.clear());
+        assert!(!is_operator(&mut room, ann) && !is_operator(&mut room, ben), "level {level}");
+        room.advance_time(DEADLINE_MS);
+        assert!(room.run(ann, &[]).contains("MODE ann :-o"));
+        room.reconfigure(|config| config.server_operators = vec!["ann".into()]);
+        assert!(!is_operator(&mut room, ann) && !is_operator(&mut room, ben), "level {level}");
+        room.run(ann, &["OPER ann"]);
+        assert!(is_operator(&mut room, ann));
+    }
+}
+
+#[test]
+fn only_nodes_with_the_latest_configuration_revoke_and_they_need_not_lead() {
+    let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+    let set_revision = |room: &mut Room, revision| {
+        room.background_jobs
+            .set_settings(Settings { revision, ..Settings::default() }, SettingsRevision::Explicit);
+        room.advance_time(DEADLINE_MS);
+        room.run(ann, &[]).contains("MODE ann :-o")
+    };
+    assert!(!set_revision(&mut room, 10));
+    room.reconfigure(|config| config.server_operators.clear());
+    assert!(!set_revision(&mut room, 9), "an outdated leader revoked the status");
+    room.background_jobs.set_leadership(Leadership { is_leader: false, alive: None });
+    assert!(set_revision(&mut room, 11), "the follower waited for the leader");
+}
+
+#[test]
+fn guests_lose_access_with_the_shared_password() {
+    let revocations: [fn(&mut Room, ConnectionId); 5] = [
+        |room, _| room.manage_account("everybody", Some("battery-staple")),
+        |room, _| room.manage_account("everybody", None),
+        |room, ann| drop(room.run(ann, &["NS SUSPEND everybody"])),
+        |room, _| room.reconfigure(|config| config.guest_account = None),
+        |room, _| room.reconfigure(|config| config.guest_account = Some("ben".into())),
+    ];
+    for (number, revoke) in revocations.iter().enumerate() {
+        let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+        let (awake, _) = connect(&mut room, "awake", "192.0.2.2", &["PASS correct-horse"]);
+        let (asleep, welcome) = connect(&mut room, "asleep", "192.0.2.3", &["PASS correct-horse"]);
+        room.disconnect(asleep);
+        room.advance_time(DEADLINE_MS);
+        assert!(room.run(ann, &["ISON awake asleep"]).contains("awake asleep"));
+        revoke(&mut room, ann);
+        room.advance_time(DEADLINE_MS);
+        assert!(room.run(awake, &[]).contains("Your access has ended"), "revocation {number}");
+        room.reconfigure(|config| config.account_required = false);
+        assert_eq!(resume(&mut room, &welcome, "192.0.2.3"), None, "revocation {number}");
+    }
+}
+
+#[test]
+fn an_upgrade_keeps_guests_and_operators_until_their_source_ends() {
+    let (mut room, _) = new_room(FeatureLevel(4));
+    let (_, guest_welcome) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
+    let (_, ann_welcome) = connect(&mut room, "ann", "192.0.2.1", &["PASS correct-horse"]);
+    room.level = FeatureLevel::SUPPORTED;
+    room.restart();
+    room.advance_time(DEADLINE_MS);
+    let guest = resume(&mut room, &guest_welcome, "192.0.2.2").unwrap();
+    let ann = resume(&mut room, &ann_welcome, "192.0.2.1").unwrap();
+    assert!(is_operator(&mut room, ann));
+    room.manage_account("everybody", Some("battery-staple"));
+    room.reconfigure(|config| config.server_operators.clear());
+    room.advance_time(DEADLINE_MS);
+    assert!(room.closed.contains_key(&guest));
+    assert!(!is_operator(&mut room, ann));
+}
+
+#[test]
+fn a_providers_token_does_not_undo_a_revocation() {
+    for commands in [&["NS DROP eve"][..], &["NS SUSPEND eve", "NS UNSUSPEND eve"], &["NS LOGOUT ALL-USERS"]]
+    {
+        let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+        let issued_ms = room.now.unix_ms;
+        let (phone, welcome) = connect_eve(&mut room, "eve_phone", issued_ms);
+        room.run(ann, commands);
+        assert!(room.closed.contains_key(&phone), "{commands:?} left a guest");
+        room.restart();
+        assert_eq!(resume(&mut room, &welcome, "192.0.2.5"), None);
+        let (_, output) = connect_eve(&mut room, "eve", issued_ms);
+        assert!(output.contains("This sign-in was revoked") && !output.contains(" 001 "), "{output}");
+        let (_, output) = connect_eve(&mut room, "eve", issued_ms + 1_000);
+        assert!(output.contains(" 001 "), "{output}");
+    }
+}
+
+#[test]
+fn a_ban_of_an_address_applies_to_each_device() {
+    let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+    let (desk, welcome) = connect(&mut room, "ben", "192.0.2.2", &["PASS correct-horse"]);
+    let (phone, _) = connect(&mut room, "ben", "192.0.2.3", &["PASS correct-horse"]);
+    room.run(ann, &["KLINE 192.0.2.3"]);
+    assert!(room.run(phone, &[]).contains("You are banned"));
+    assert!(!room.closed.contains_key(&desk));
+    assert_eq!(resume(&mut room, &welcome, "192.0.2.3"), None);
+    assert!(resume(&mut room, &welcome, "192.0.2.4").is_some());
+}

@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "schema")]
+use crate::setting_ranges as ranges;
 use crate::{duration::Span, sign_in_rules::SignInRule};
 
 /// A permanent channel, which exists even when it has no members.
@@ -19,7 +21,7 @@ pub struct DeclaredChannel {
     // Without quotes, the value is null. The default lets it reach the rule above, whose message explains the
     // cause.
     #[cfg_attr(feature = "schema", schemars(default))]
-    #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.channel_length)))]
+    #[cfg_attr(feature = "schema", schemars(length(max = ranges::CHANNEL_LENGTH.max)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')",
         "message": "must start with '#' and must not contain whitespace, ',', ':' or control characters, such as \"#lounge\""
@@ -66,7 +68,7 @@ pub struct DeclaredChannel {
     /// Channel key (password) that users need to join, as in `/join #team KEY`. It is visible to the
     /// channel's members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.key_length)))]
+    #[cfg_attr(feature = "schema", schemars(length(max = ranges::KEY_LENGTH.max)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "!self.matches('[^!-~]|,') && !self.startsWith(':')",
         "message": "must consist of printable ASCII characters other than space and comma, and must not start with a colon"
@@ -96,7 +98,7 @@ pub struct HistorySettings<Duration = Span> {
     pub max_age: Duration,
 
     /// Maximum number of messages kept for each channel and for each direct conversation.
-    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = MAX_HISTORY_MESSAGES)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::HISTORY_MESSAGES.min, max = ranges::HISTORY_MESSAGES.max)))]
     pub max_messages: u32,
 
     /// Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
@@ -112,7 +114,7 @@ pub struct HistorySettings<Duration = Span> {
     /// deleted when the history is full. 100 turns this protection off. Defaults to 5. Requires feature level 6.
     // Omitted when unset, because nodes of earlier versions reject the key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::HISTORY_SHARE.min, max = ranges::HISTORY_SHARE.max)))]
     pub max_share_percent: Option<u8>,
 }
 
@@ -122,56 +124,55 @@ pub struct HistorySettings<Duration = Span> {
 #[serde(default, rename_all = "camelCase")]
 pub struct ChatLimits {
     /// Maximum length of a nick in bytes (NICKLEN).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.nick_length)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::NICK_LENGTH.min, max = ranges::NICK_LENGTH.max)))]
     pub nick_length: u16,
 
     /// Maximum number of channels that a user may be in (CHANLIMIT).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.channels_per_user)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::CHANNELS_PER_USER.min, max = ranges::CHANNELS_PER_USER.max)))]
     pub channels_per_user: u16,
 
     /// Maximum number of registered or kept channels that one account may be the founder of. Archived channels do
     /// not count. Defaults to 50. Set the same value on every node.
     // Omitted when unset, because nodes of earlier versions reject the key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = MAX_REGISTERED_CHANNELS_PER_ACCOUNT)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::REGISTERED_CHANNELS.min, max = ranges::REGISTERED_CHANNELS.max)))]
     pub registered_channels_per_account: Option<u16>,
 
     /// Maximum length of a channel name in bytes (CHANNELLEN).
-    #[cfg_attr(feature = "schema", schemars(range(min = 2, max = ChatLimits::MAX.channel_length)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::CHANNEL_LENGTH.min, max = ranges::CHANNEL_LENGTH.max)))]
     pub channel_length: u16,
 
     /// Maximum length of a topic in bytes (TOPICLEN).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 400)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::TOPIC_LENGTH.min, max = MAX_TEXT_LENGTH_IN_CRD)))]
     pub topic_length: u16,
 
     /// Maximum length of a KICK reason in bytes (KICKLEN).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 400)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::KICK_LENGTH.min, max = MAX_TEXT_LENGTH_IN_CRD)))]
     pub kick_length: u16,
 
     /// Maximum length of an away message in bytes (AWAYLEN).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 400)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::AWAY_LENGTH.min, max = MAX_TEXT_LENGTH_IN_CRD)))]
     pub away_length: u16,
 
     /// Maximum length of a channel key in bytes (KEYLEN).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.key_length)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::KEY_LENGTH.min, max = ranges::KEY_LENGTH.max)))]
     pub key_length: u16,
 
     /// Maximum number of entries in a channel's ban, exception and invite lists together (MAXLIST).
-    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.list_entries)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::LIST_ENTRIES.min, max = ranges::LIST_ENTRIES.max)))]
     pub list_entries: u16,
 }
 
 /// The letters of the channel modes that take no parameter.
 pub const CHANNEL_FLAGS: &str = "CHMRimnstu";
 
-/// Upper bound for `maxMessages`, the number of messages kept per channel.
-pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;
+/// The CRD's maximum for the lengths of topics, KICK reasons and away messages. It exceeds the nodes' maximum, because a
+/// released CRD must not become stricter. The operator reports the values in between.
+#[cfg(feature = "schema")]
+const MAX_TEXT_LENGTH_IN_CRD: u16 = 400;
 
 /// The value of `registeredChannelsPerAccount` if it is not set.
 pub const DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 50;
-
-/// Upper bound for `registeredChannelsPerAccount`.
-pub(crate) const MAX_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 10_000;
 
 impl<Duration: From<Span>> Default for HistorySettings<Duration> {
     fn default() -> Self {
@@ -182,21 +183,6 @@ impl<Duration: From<Span>> Default for HistorySettings<Duration> {
             max_share_percent: None,
         }
     }
-}
-
-impl ChatLimits {
-    /// The maximum value that a chat node accepts for each limit.
-    pub const MAX: Self = Self {
-        nick_length: 64,
-        channels_per_user: 10_000,
-        registered_channels_per_account: Some(MAX_REGISTERED_CHANNELS_PER_ACCOUNT),
-        channel_length: 200,
-        topic_length: 390,
-        kick_length: 390,
-        away_length: 390,
-        key_length: 100,
-        list_entries: 10_000,
-    };
 }
 
 impl Default for ChatLimits {

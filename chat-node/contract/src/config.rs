@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 pub use crate::{
     chat::{
         CHANNEL_FLAGS, ChatLimits, DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT, DeclaredChannel, HistorySettings,
-        MAX_HISTORY_MESSAGES,
     },
     connection_limits::ConnectionLimits,
     listeners::{
@@ -253,6 +252,17 @@ pub struct JetStreamLog {
 }
 
 impl LogConfig {
+    /// Returns the key below `log` that selects this kind of log.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Local { .. } => "local",
+            Self::Valkey(_) => "valkey",
+            Self::Postgres(_) => "postgres",
+            Self::JetStream(_) => "jetstream",
+            Self::Raft(_) => "raft",
+        }
+    }
+
     /// Returns the room's number of channel shards.
     pub fn shards(&self) -> u16 {
         match self {
@@ -503,28 +513,11 @@ pub enum LogFormat {
     Json,
 }
 
-/// Upper bound for `log.raft.tolerate`, the number of node failures to tolerate. A higher value would make
-/// commits wait for too many voters.
-pub const MAX_TOLERATED_FAILURES: u16 = 3;
-
-/// Maximum number of channel shards. It is enough for any expected number of nodes, and low enough for every
-/// node to follow all shards.
-pub const MAX_SHARDS: u16 = 256;
-
-/// Maximum number of worker threads. A higher value is assumed to be a typo.
-pub const MAX_WORKERS: u16 = 64;
-
-/// Upper bound for `limits.maxConnections` and `limits.maxConnectionsPerAddress`.
-pub const MAX_CONNECTIONS: u32 = 1_000_000;
-
 /// Maximum number of lines in the message of the day.
 pub const MAX_MOTD_LINES: usize = 200;
 
 /// Maximum length of a line in the message of the day, in bytes.
 pub const MAX_MOTD_LINE_BYTES: usize = 400;
-
-/// Upper bound for `resumeWindow`, the time for which a disconnected client can resume its session.
-pub const MAX_RESUME_WINDOW: Span = Span::from_secs(30 * 86_400);
 
 pub const DEFAULT_SHARDS: u16 = 4;
 pub const DEFAULT_TOLERATED: u16 = 1;

@@ -18,9 +18,6 @@ const MAX_FILE_BYTES: u64 = 1 << 30;
 pub const MAX_PUBLIC_URL_BYTES: usize = 128;
 
 pub const DEFAULT_CLEANUP_INTERVAL: Span = Span::from_secs(4 * 3_600);
-/// Upper bound for `cleanupInterval`. Deleting an unused file can take two intervals, and the documentation promises
-/// deletion within a day.
-pub const MAX_CLEANUP_INTERVAL: Span = Span::from_secs(11 * 3_600);
 
 /// Settings for file uploads. Set the same values on every node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,10 +20,8 @@ pub const MIN_TOKEN_LENGTH: usize = 16;
 pub const MAX_TOKEN_LENGTH: usize = 256;
 
 pub const DEFAULT_MESSAGES_PER_MINUTE: u16 = 60;
-pub const MAX_MESSAGES_PER_MINUTE: u16 = 6_000;
 /// The default burst is enough for an outage in which 200 alerts fire and then resolve.
 pub const DEFAULT_BURST: u16 = 500;
-pub const MAX_BURST: u16 = 10_000;
 
 /// An incoming webhook, which posts messages in Slack's format to one channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     config::{IdentityProvider, NodeConfig},
     duration::Span,
+    setting_ranges::RECHECK_AFTER,
 };
 
 /// A set of conditions on a user's claims from the identity provider. The rule matches if all of its
@@ -135,7 +136,7 @@ impl IdentityProvider {
         if self.allow.as_ref().is_some_and(Vec::is_empty) {
             problems.push(("allow", "is empty: add a rule, or remove it to admit all users".to_owned()));
         }
-        if self.recheck_after.is_some_and(|span| span.as_secs() == 0) {
+        if self.recheck_after.is_some_and(|span| span < RECHECK_AFTER.min) {
             problems.push((
                 "recheckAfter",
                 "would expire every sign-in immediately: use a duration such as 12h".into(),

@@ -42,6 +42,7 @@ mod background_jobs;
 mod clients;
 mod close;
 mod commands;
+mod config;
 mod connection;
 mod delivery;
 mod display_names;
@@ -70,6 +71,7 @@ pub use background_jobs::{BackgroundJobs, DeletionRules, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
 pub use commands::file_links::linked_files;
+pub use config::{DeclaredModes, FileHost, SessionConfig};
 pub use connection::job_owner::JobOwner;
 pub use display_names::DISPLAY_NAME_TAG;
 pub use files::{FileCommandError, FileCommandResult};
@@ -106,8 +108,5 @@ pub use sign_in::{
     token_job::{ProviderUser, TokenJob, VerifiedToken},
 };
 pub use sign_in_rules::{SignInRules, UserAttribute};
-pub use types::{
-    ClientInfo, ConnectionId, Counters, DeclaredModes, FileHost, Framing, Now, Random, SessionConfig,
-    StrictTransport,
-};
+pub use types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, StrictTransport};
 pub use worker::{StopReason, Worker};

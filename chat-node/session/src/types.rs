@@ -1,15 +1,12 @@
 //! Input and output types of the session layer.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::net::IpAddr;
 
 use chat_protocol::name::network_of;
 use chat_state::{
-    command::{Fingerprint, FloodLimit},
+    command::Fingerprint,
     ids::{Generation, SessionId, UserId},
 };
-use contract::{config::ConnectionLimits, push::Push};
-
-use crate::sign_in_rules::SignInRules;
 
 /// The current monotonic and wall-clock time. It is passed to the worker with every input.
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,75 +57,6 @@ impl ClientInfo {
 /// A source of random bytes. The simulation injects a deterministic implementation.
 pub trait Random {
     fn fill(&mut self, bytes: &mut [u8]);
-}
-
-/// The node and room settings that a worker needs.
-#[derive(Clone, Debug)]
-pub struct SessionConfig {
-    /// The zero-based index of this worker. It is included in request IDs to make them unique within the
-    /// node.
-    pub worker: u16,
-    pub server_name: String,
-    pub network: String,
-    /// The server version shown in numerics 002 and 004 and by VERSION, such as `chat-node-0.3.0`.
-    pub version: String,
-    /// The node's start time, as shown in `RPL_CREATED` (003).
-    pub created: String,
-    /// Number of channel shards in the room.
-    pub shards: u16,
-    /// Per-connection limits. The limit on the number of connections is enforced by the listeners instead.
-    pub limits: ConnectionLimits,
-    /// The administrators' contact information, shown by the ADMIN command.
-    pub contact: Option<String>,
-    /// Whether users' IP addresses are replaced with a hidden host (cloak).
-    pub hide_addresses: bool,
-    /// The `host:port` sent in RECONNECT when the node drains. `*` tells clients to reuse the same address.
-    pub reconnect_to: String,
-    /// Number of PBKDF2 iterations for hashing new passwords.
-    pub password_iterations: u32,
-    /// The discovery URL of the OpenID Connect provider whose tokens users can sign in with, if any.
-    pub identity_provider: Option<String>,
-    /// The rules that decide which users of the identity provider may sign in, and which become operators.
-    pub sign_in_rules: SignInRules,
-    /// Whether users may register accounts.
-    pub account_registration: bool,
-    /// Whether clients must sign in to an account to connect.
-    pub account_required: bool,
-    /// The account whose password serves as the shared server password for guests.
-    pub guest_account: Option<String>,
-    /// How long a device stays signed in, in milliseconds. 0 disables the feature.
-    pub stay_signed_in_ms: u64,
-    /// Whether direct messages to an offline account are stored for later delivery.
-    pub offline_messages: bool,
-    /// Whether a channel that an account creates is registered and kept, unless the client requests otherwise.
-    pub keep_channels: bool,
-    /// Maximum number of channels that an account may be the founder of, not counting archived channels.
-    pub registered_channels_per_account: u16,
-    /// `None` if file uploads are off.
-    pub file_host: Option<FileHost>,
-    /// `None` if push notifications are off.
-    pub push: Option<Push>,
-    /// Accounts whose owners may become server operators.
-    pub server_operators: Vec<String>,
-    /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.
-    pub channel_operators: BTreeMap<String, Vec<String>>,
-    /// The modes enforced on each configured channel, keyed by case-folded channel name.
-    pub channel_modes: BTreeMap<String, DeclaredModes>,
-}
-
-/// The settings for file uploads that are advertised to clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileHost {
-    pub upload_url: String,
-    pub max_file_bytes: u64,
-}
-
-/// The modes that the configuration enforces on a channel.
-#[derive(Clone, Debug, Default)]
-pub struct DeclaredModes {
-    pub letters: String,
-    pub key: Option<String>,
-    pub flood: Option<FloodLimit>,
 }
 
 /// The IRCv3 strict transport security policy, announced in the `sts` capability.

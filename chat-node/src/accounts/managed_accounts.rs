@@ -21,7 +21,7 @@ use chat_state::{
 };
 use contract::{
     account_names::is_nick_character,
-    config::ChatLimits,
+    setting_ranges::NICK_LENGTH,
     status::{EntryProblem, ManagedAccountsStatus},
 };
 
@@ -389,7 +389,7 @@ fn reject_conflicting_names(files: &mut [AccountFile]) {
 }
 
 fn read_account_file(file_name: &str, file: &Path) -> FileContents {
-    if !name::is_valid_nick(&account_name(file_name), usize::from(ChatLimits::MAX.nick_length)) {
+    if !name::is_valid_nick(&account_name(file_name), usize::from(NICK_LENGTH.max)) {
         let problem = "its name gives no nick: each account needs an entry of its own, with a name such as ann or \
                        ann.lee, and the password as its content";
         return Err(AccountFileError::Unreadable(problem.to_owned()));

@@ -3,15 +3,14 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
 use chat_protocol::{mode::parse_flood_limit, name};
+use chat_session::derive_nick;
 use contract::{
     account_names::configured_account,
     config::{
-        CHANNEL_FLAGS, ChatLimits, IdentityProvider, LogConfig, MAX_MOTD_LINE_BYTES, MAX_MOTD_LINES,
-        NodeConfig, RaftLog,
+        CHANNEL_FLAGS, IdentityProvider, LogConfig, MAX_MOTD_LINE_BYTES, MAX_MOTD_LINES, NodeConfig, RaftLog,
     },
-    duration::Span,
     hooks::{self, MAX_HOOKS},
-    setting_ranges,
+    setting_ranges::{self, NICK_LENGTH},
 };
 
 /// Separator for listing several conflicting configuration keys in one error.
@@ -22,10 +21,9 @@ pub(super) const KEY_SEPARATOR: &str = " and ";
 /// If several keys conflict, they are joined by [`KEY_SEPARATOR`].
 pub(super) fn validate(config: &NodeConfig) -> Result<(), (String, String)> {
     check_names(config)?;
-    check_range("workers", config.workers as u64)?;
+    setting_ranges::check(config)?;
     check_log(config)?;
     check_listeners(config)?;
-    check_limits(config)?;
     check_channel_modes(config)?;
     check_accounts(config)?;
     check_chat(config)?;
@@ -34,8 +32,7 @@ pub(super) fn validate(config: &NodeConfig) -> Result<(), (String, String)> {
     if let Some(push) = &config.push {
         push.validate().map_err(|invalid| (format!("push.{}", invalid.key), invalid.problem))?;
     }
-    check_duration("drainDeadline", config.drain_deadline)?;
-    check_duration("resumeWindow", config.resume_window)
+    Ok(())
 }
 
 fn check_names(config: &NodeConfig) -> Result<(), (String, String)> {
@@ -56,10 +53,7 @@ fn check_names(config: &NodeConfig) -> Result<(), (String, String)> {
     let is_line =
         config.contact.as_ref().is_none_or(|text| text.len() <= 300 && !text.contains(char::is_control));
     ensure(is_line, "contact", || "must be one line of at most 300 bytes".to_owned())?;
-    ensure(!config.data.as_os_str().is_empty(), "data", || "must be the path of a directory".to_owned())?;
-    // If no revision is configured, the node numbers the revisions itself.
-    check_range("revision", config.revision.unwrap_or(1))?;
-    check_range("featureLevel", config.feature_level.map_or(1, |level| level.0.into()))
+    ensure(!config.data.as_os_str().is_empty(), "data", || "must be the path of a directory".to_owned())
 }
 
 fn check_channel_modes(config: &NodeConfig) -> Result<(), (String, String)> {
@@ -101,7 +95,7 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     }
     config.sign_in_errors().into_iter().next().map_or(Ok(()), Err)?;
     for (account, _) in accounts.oidc.iter().flat_map(|oidc| &oidc.links).flatten() {
-        let is_nick = name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length));
+        let is_nick = name::is_valid_nick(account, usize::from(NICK_LENGTH.max));
         ensure(is_nick, "accounts.oidc.links", || {
             format!("`{account}` is not a valid account name: it must be a valid nick")
         })?;
@@ -116,10 +110,11 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     let server = (accounts.operators.iter().map(|name| ("accounts.operators".to_owned(), name)))
         .chain(accounts.guests.iter().map(|name| ("accounts.guests".to_owned(), name)));
     for (key, account) in server.chain(operators) {
-        let is_nick =
-            name::is_valid_nick(&configured_account(account), usize::from(ChatLimits::MAX.nick_length));
+        let is_nick = name::is_valid_nick(&configured_account(account), usize::from(NICK_LENGTH.max));
         ensure(is_nick, &key, || {
-            format!("`{account}` is not a valid account name: it must be a valid nick")
+            // Several names can have the same transliteration, so the administrator must confirm the account.
+            let example = derive_nick(account, NICK_LENGTH.max.into()).unwrap_or_else(|| "ann".to_owned());
+            format!("`{account}` is not a valid account name: it must be a valid nick, such as {example}")
         })?;
         let is_trusted = accounts.directory.is_some() || (has_trusted_accounts && key != "accounts.guests");
         ensure(is_trusted, &key, || {
@@ -130,36 +125,26 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
 }
 
 fn check_log(config: &NodeConfig) -> Result<(), (String, String)> {
-    let log = &config.log;
-    let kind = match log {
-        LogConfig::Local { .. } => "local",
-        LogConfig::Valkey(log) => check_store("valkey", &log.room, &log.url_file)?,
-        LogConfig::Postgres(log) => check_store("postgres", &log.room, &log.url_file)?,
-        LogConfig::JetStream(log) => {
-            check_range("log.jetstream.replicas", log.replicas.unwrap_or(1).into())?;
-            check_store("jetstream", &log.room, &log.url_file)?
-        }
-        LogConfig::Raft(raft) => {
-            check_raft(config, raft)?;
-            "raft"
-        }
-    };
-    check_range(&format!("log.{kind}.shards"), log.shards().into())
+    let kind = config.log.kind();
+    match &config.log {
+        LogConfig::Local { .. } => Ok(()),
+        LogConfig::Valkey(log) | LogConfig::Postgres(log) => check_store(kind, &log.room, &log.url_file),
+        LogConfig::JetStream(log) => check_store(kind, &log.room, &log.url_file),
+        LogConfig::Raft(raft) => check_raft(config, raft),
+    }
 }
 
-fn check_store(kind: &'static str, room: &str, url_file: &Path) -> Result<&'static str, (String, String)> {
+fn check_store(kind: &str, room: &str, url_file: &Path) -> Result<(), (String, String)> {
     let fits = (1..=253).contains(&room.len()) && room.bytes().all(|byte| byte.is_ascii_graphic());
     ensure(fits, &format!("log.{kind}.room"), || {
         "must be 1 to 253 visible ASCII characters without spaces".to_owned()
     })?;
     ensure(!url_file.as_os_str().is_empty(), &format!("log.{kind}.urlFile"), || {
         "must be the path of a file".to_owned()
-    })?;
-    Ok(kind)
+    })
 }
 
 fn check_raft(config: &NodeConfig, raft: &RaftLog) -> Result<(), (String, String)> {
-    check_range("log.raft.tolerate", raft.tolerate.into())?;
     let plain =
         |text: &str| (1..=253).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
     ensure(plain(&raft.name), "log.raft.name", || {
@@ -226,8 +211,7 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
             })?;
         }
     }
-    let sts = listeners.ircs.as_ref().and_then(|ircs| ircs.sts_duration);
-    sts.map_or(Ok(()), |sts| check_duration("listeners.ircs.stsDuration", sts))
+    Ok(())
 }
 
 /// Returns an error message if the two listen addresses conflict, or `None` if both can be bound.
@@ -258,42 +242,9 @@ fn is_origin(text: &str) -> bool {
         })
 }
 
-fn check_limits(config: &NodeConfig) -> Result<(), (String, String)> {
-    let limits = &config.limits;
-    check_range("limits.maxConnections", limits.max_connections.into())?;
-    check_range("limits.maxConnectionsPerAddress", limits.max_connections_per_address.into())?;
-    check_duration("limits.registration", limits.registration)?;
-    check_duration("limits.pingAfter", limits.ping_after)?;
-    check_duration("limits.pongWithin", limits.pong_within)?;
-    check_range("limits.commandBurst", limits.command_burst.into())?;
-    check_range("limits.commandsPerSecond", limits.commands_per_second.into())?;
-    check_range("limits.maxWaitingInput", limits.max_waiting_input as u64)?;
-    check_range("limits.maxWaitingOutput", limits.max_waiting_output as u64)
-}
-
 fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
     let chat = &config.chat;
     let limits = &chat.limits;
-    for (key, value) in [
-        ("nickLength", limits.nick_length),
-        ("channelsPerUser", limits.channels_per_user),
-        ("channelLength", limits.channel_length),
-        ("topicLength", limits.topic_length),
-        ("kickLength", limits.kick_length),
-        ("awayLength", limits.away_length),
-        ("keyLength", limits.key_length),
-        ("listEntries", limits.list_entries),
-    ] {
-        check_range(&format!("chat.limits.{key}"), value.into())?;
-    }
-    if let Some(count) = limits.registered_channels_per_account {
-        check_range("chat.limits.registeredChannelsPerAccount", count.into())?;
-    }
-    check_duration("chat.history.maxAge", chat.history.max_age)?;
-    check_range("chat.history.maxMessages", chat.history.max_messages.into())?;
-    if let Some(percent) = chat.history.max_share_percent {
-        check_range("chat.history.maxSharePercent", percent.into())?;
-    }
     if let Some(Err(problem)) = chat.history.max_bytes.as_deref().map(contract::history_size::parse) {
         return Err(("chat.history.maxBytes".to_owned(), problem));
     }
@@ -344,8 +295,6 @@ fn check_hooks(config: &NodeConfig) -> Result<(), (String, String)> {
         ensure(!hook.token_file.as_os_str().is_empty(), &key("tokenFile"), || {
             "must be the path of a file".to_owned()
         })?;
-        check_range(&key("messagesPerMinute"), hook.messages_per_minute.into())?;
-        check_range(&key("burst"), hook.burst.into())?;
     }
     if count == 0 { Ok(()) } else { require_web_listener(config, "hooks") }
 }
@@ -353,7 +302,6 @@ fn check_hooks(config: &NodeConfig) -> Result<(), (String, String)> {
 fn check_files(config: &NodeConfig) -> Result<(), (String, String)> {
     let Some(files) = &config.files else { return Ok(()) };
     files.validate().map_err(|invalid| (format!("files.{}", invalid.key), invalid.problem))?;
-    check_duration("files.cleanupInterval", files.cleanup_interval)?;
     match (&files.directory, &files.s3) {
         (Some(_), Some(_)) => Err((
             format!("files.directory{KEY_SEPARATOR}files.s3"),
@@ -382,15 +330,4 @@ fn require_web_listener(config: &NodeConfig, key: &str) -> Result<(), (String, S
 
 fn ensure(condition: bool, key: &str, reason: impl FnOnce() -> String) -> Result<(), (String, String)> {
     if condition { Ok(()) } else { Err((key.to_owned(), reason())) }
-}
-
-fn check_range(key: &str, value: u64) -> Result<(), (String, String)> {
-    let (low, high) = setting_ranges::number_range(key).expect("every number that is checked has a range");
-    ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
-}
-
-fn check_duration(key: &str, value: Span) -> Result<(), (String, String)> {
-    let (low, high) =
-        setting_ranges::duration_range(key).expect("every duration that is checked has a range");
-    ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }

@@ -2,7 +2,7 @@
 //! accept.
 
 use contract::{
-    setting_ranges,
+    setting_ranges::{self, Bounds},
     yaml::{self, YamlError},
 };
 use serde_yaml::Error;
@@ -21,9 +21,9 @@ pub(super) fn explain(text: &str, path: &str, error: &Error) -> YamlError {
         }
         (
             Error::InvalidScalar { .. } | Error::NullIntoString { .. } | Error::Unexpected { .. },
-            Some((low, high)),
+            Some(Bounds { min, max }),
         ) => {
-            format!("must be a whole number from {low} to {high}")
+            format!("must be a whole number from {min} to {max}")
         }
         (Error::Message { msg, .. }, _) if msg.contains("socket address") => {
             "must be an IP address and a port, such as 0.0.0.0:6667".to_owned()

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use chat_protocol::name::is_valid_nick;
 use chat_session::HookAddressees;
-use contract::config::ChatLimits;
+use contract::setting_ranges::NICK_LENGTH;
 
 use super::markup::{self, LinkLabels, Syntax};
 use crate::push::mentions::{Word, visit_words};
@@ -169,5 +169,5 @@ impl NameSet {
 }
 
 fn is_possible_name(word: &str) -> bool {
-    is_valid_nick(word, ChatLimits::MAX.nick_length.into())
+    is_valid_nick(word, NICK_LENGTH.max.into())
 }

@@ -13,7 +13,7 @@ use chat_state::{
     replay_buffer::ReplayBudget,
     settings::{DeclaredChannel, Settings},
 };
-use contract::config::ConnectionLimits;
+use contract::config::NodeConfig;
 
 use crate::{
     cluster::{Cluster, ConfiguredTolerance, RaftNodeLog},
@@ -623,24 +623,7 @@ pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
         version: "chat-node-simulated".to_owned(),
         created: "at the beginning".to_owned(),
         shards,
-        limits: ConnectionLimits::default(),
-        contact: None,
-        hide_addresses: true,
         stay_signed_in_ms: 0,
-        offline_messages: true,
-        keep_channels: false,
-        registered_channels_per_account: contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT,
-        file_host: None,
-        push: None,
-        reconnect_to: "*".to_owned(),
-        password_iterations: 1,
-        identity_provider: None,
-        sign_in_rules: Default::default(),
-        account_registration: true,
-        account_required: false,
-        guest_account: None,
-        server_operators: Vec::new(),
-        channel_operators: BTreeMap::new(),
-        channel_modes: BTreeMap::new(),
+        ..SessionConfig::new(&NodeConfig::default(), 1)
     }
 }

@@ -1,6 +1,6 @@
 //! `ChatRoom.spec.chat.hooks`: incoming webhooks.
 
-use contract::{config::ChatLimits, hooks};
+use contract::{hooks, setting_ranges as ranges};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,17 +27,17 @@ pub struct Hook {
     // Without quotes, the value is null. The field is optional in the schema, so that this mistake reaches the
     // rule above, whose message explains the cause.
     #[serde(default)]
-    #[schemars(length(max = ChatLimits::MAX.channel_length))]
+    #[schemars(length(max = ranges::CHANNEL_LENGTH.max))]
     pub channel: String,
 
     /// Sustained number of messages per minute that the hook may post, on all nodes together. Further requests
     /// get the status 503 with `Retry-After`. Defaults to 60.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = hooks::MAX_MESSAGES_PER_MINUTE))]
+    #[schemars(range(min = ranges::HOOK_RATE.min, max = ranges::HOOK_RATE.max))]
     pub messages_per_minute: Option<u16>,
 
     /// Number of messages that the hook may post at once before `messagesPerMinute` applies. Defaults to 500.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = hooks::MAX_BURST))]
+    #[schemars(range(min = ranges::HOOK_BURST.min, max = ranges::HOOK_BURST.max))]
     pub burst: Option<u16>,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use contract::{config, duration::Span};
+use contract::{config, duration::Span, setting_ranges as ranges};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ pub enum Mode {
 #[serde(default, rename_all = "camelCase")]
 pub struct Stateful {
     /// Number of shards (separate logs) that the channels are distributed over. Immutable.
-    #[schemars(range(min = 1, max = config::MAX_SHARDS))]
+    #[schemars(range(min = ranges::SHARDS.min, max = ranges::SHARDS.max))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self == oldSelf",
         "message": "shards is immutable: revert the change, or create a new ChatRoom"
@@ -89,7 +89,7 @@ pub struct FaultTolerance {
     /// Number of nodes, f, that may fail simultaneously without interrupting the chat. Every message is
     /// written to the disks of f + 1 nodes before it is acknowledged, and the room has at least 2f + 1 nodes.
     /// 0 allows a single-node room. Can be changed without downtime.
-    #[schemars(range(min = 0, max = config::MAX_TOLERATED_FAILURES))]
+    #[schemars(range(min = ranges::TOLERATED_FAILURES.min, max = ranges::TOLERATED_FAILURES.max))]
     pub node_failures: u16,
 
     /// Number of availability zones that may fail without interrupting the chat: 0 or 1. The default is 0, which
@@ -186,7 +186,7 @@ pub enum Retain {
 pub struct Stateless {
     /// Number of shards (separate logs) that the channels are distributed over. Immutable.
     #[serde(default = "default_shards")]
-    #[schemars(range(min = 1, max = config::MAX_SHARDS))]
+    #[schemars(range(min = ranges::SHARDS.min, max = ranges::SHARDS.max))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self == oldSelf",
         "message": "shards is immutable: revert the change, or create a new ChatRoom"
@@ -336,7 +336,7 @@ pub struct JetStreamStore {
     /// Number of stream replicas. Defaults to 3, or to 1 while the NATS servers cannot provide 3.
     /// `status.guarantees.storeReplicas` shows the current number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 5))]
+    #[schemars(range(min = ranges::JETSTREAM_REPLICAS.min, max = ranges::JETSTREAM_REPLICAS.max))]
     pub replicas: Option<u16>,
 }
 

@@ -1,10 +1,16 @@
 //! `ChatRoom.spec.node`: runtime settings of the chat nodes.
 
-use contract::config::{self, LogFormat, LogLevel, NodeConfig};
+use contract::{
+    config::{self, LogFormat, LogLevel, NodeConfig},
+    setting_ranges as ranges,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{DurationText, Resources};
+
+/// The CRD's maximum for `commandBurst` and `commandsPerSecond`, which is lower than in a node's configuration file.
+const MAX_COMMANDS_IN_CRD: u32 = 1_000_000;
 
 /// Default number of clients that each node may move to other nodes per second. For comparison, a node can
 /// accept several thousand connections per second, even with TLS.
@@ -29,7 +35,7 @@ pub struct Node {
     pub image_pull_policy: Option<ImagePullPolicy>,
 
     /// Number of worker threads per node, each serving its own connections. 1 runs a single-threaded server.
-    #[schemars(range(min = 1, max = config::MAX_WORKERS))]
+    #[schemars(range(min = ranges::WORKERS.min, max = ranges::WORKERS.max))]
     pub workers: u16,
 
     /// CPU and memory of each node.
@@ -37,21 +43,21 @@ pub struct Node {
 
     /// Maximum number of connections per node. Further clients are rejected. Clients that resume a session
     /// may exceed the limit by up to 10%.
-    #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
+    #[schemars(range(min = ranges::CONNECTIONS.min, max = ranges::CONNECTIONS.max))]
     pub max_connections: u32,
 
     /// Maximum number of connections per client address on each node. Raise it if clients connect through a
     /// proxy or NAT.
-    #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
+    #[schemars(range(min = ranges::CONNECTIONS_PER_ADDRESS.min, max = ranges::CONNECTIONS_PER_ADDRESS.max))]
     pub max_connections_per_address: u32,
 
     /// Number of commands that a client may send in a burst. Further commands are delayed.
-    #[schemars(range(min = 1, max = 1_000_000))]
+    #[schemars(range(min = ranges::COMMAND_BURST.min, max = MAX_COMMANDS_IN_CRD))]
     pub command_burst: u32,
 
     /// Sustained number of commands per second that a client may send after a burst. Raise it for rooms with
     /// busy bots.
-    #[schemars(range(min = 1, max = 1_000_000))]
+    #[schemars(range(min = ranges::COMMANDS_PER_SECOND.min, max = MAX_COMMANDS_IN_CRD))]
     pub commands_per_second: u32,
 
     /// Pins the feature level, which determines the features that the room offers. Set it before an
@@ -61,7 +67,7 @@ pub struct Node {
     /// Below level 3, accounts and address hiding are unavailable, and the operators, modes, keys and flood
     /// limits of channels are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 65_535))]
+    #[schemars(range(min = ranges::FEATURE_LEVEL.min, max = u16::MAX))]
     pub feature_level: Option<u16>,
 
     /// How long a session can be resumed after its connection is lost, such as 5m.

@@ -5,7 +5,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use contract::{config::NodeConfig, duration, setting_ranges};
+use contract::{
+    config::NodeConfig,
+    duration,
+    setting_ranges::{self, Bounds},
+};
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
@@ -195,9 +199,9 @@ impl ConfigKey {
 
     fn range(&self) -> String {
         match (setting_ranges::number_range(&self.name), setting_ranges::duration_range(&self.name)) {
-            (Some((low, u64::MAX)), _) => format!(", {low} or more"),
-            (Some((low, high)), _) => format!(", {low} to {high}"),
-            (_, Some((low, high))) => format!(", {low} to {high}"),
+            (Some(Bounds { min, max: u64::MAX }), _) => format!(", {min} or more"),
+            (Some(Bounds { min, max }), _) => format!(", {min} to {max}"),
+            (_, Some(Bounds { min, max })) => format!(", {min} to {max}"),
             _ if self.schema["format"] == "duration" => {
                 format!(", 0s to {}", duration::Span::from_secs(duration::MAX_SECONDS))
             }

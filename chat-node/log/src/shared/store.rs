@@ -6,9 +6,8 @@
 //! 2. Add a test server that implements the traits in `dev/fixtures/src/store_server.rs`.
 //!    `store_tests::run_all` runs the tests that every store must pass. `on_every_store!` in
 //!    `chat-node/tests/server/store.rs` runs the tests with complete nodes.
-//! 3. Extend `LogConfig` in `chat-node/contract/src/config.rs` and the ranges in
-//!    `chat-node/contract/src/setting_ranges.rs`. Add a match arm to both `chat-node/src/startup/open_log.rs` and
-//!    `chat-node/src/startup/node.rs`.
+//! 3. Extend `LogConfig` in `chat-node/contract/src/config.rs`. Add a match arm to both
+//!    `chat-node/src/startup/open_log.rs` and `chat-node/src/startup/node.rs`.
 //! 4. Extend `Store` in `operator/api/src/mode.rs` and `operator/src/reconcile/validate/mod.rs`, and add an example to
 //!    `operator/src/generate/examples.rs`. Then run `cargo xtask generate`.
 //! 5. Add a page to the manual and a row to `docs/formats.md`.

@@ -12,9 +12,9 @@ use chat_state::{
 
 use crate::{
     background_jobs::requests::{Job, JobRequests},
+    config::DeclaredModes,
     lines::channel_flag,
     room::RoomView,
-    types::DeclaredModes,
 };
 
 /// Proposes to restore any modes, key or flood limit that the configuration declares for a channel but that

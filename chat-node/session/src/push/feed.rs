@@ -16,7 +16,7 @@ use chat_state::{
     ids::{AccountNumber, PersonId, Position, ShardId},
     replay_buffer::accounts_of,
 };
-use contract::config::ChatLimits;
+use contract::setting_ranges::CHANNEL_LENGTH;
 
 use crate::{history::INVITE_TAG, lines::statusmsg_prefix, room::RoomView};
 
@@ -64,9 +64,8 @@ impl PushMessage {
     /// direct `NOTICE`.
     pub fn invited_channel(&self) -> Option<String> {
         let is_direct_notice = self.channel_name.is_none() && self.content.kind == MessageKind::Notice;
-        self.tag(INVITE_TAG).filter(|channel| {
-            is_direct_notice && is_valid_channel(channel, ChatLimits::MAX.channel_length.into())
-        })
+        self.tag(INVITE_TAG)
+            .filter(|channel| is_direct_notice && is_valid_channel(channel, CHANNEL_LENGTH.max.into()))
     }
 
     /// Returns the recipient's notification level for this message, given the recipient's `preferences`. Returns

@@ -17,7 +17,7 @@ use std::{
 
 use chat_protocol::{Capability, Line, MsgId, name, numeric};
 use chat_state::ids::{Lineage, MAX_COUNTER, Position, ShardId, UserId};
-use contract::config::MAX_SHARDS;
+use contract::setting_ranges::SHARDS;
 
 use crate::{
     clients::{Clients, context::CommandContext},
@@ -38,7 +38,7 @@ use crate::{
 
 /// Maximum number of message IDs in a `RESUME` command. The client lists the last message that it received
 /// from each shard.
-const MAX_RESUME_CURSORS: usize = 1 + MAX_SHARDS as usize;
+const MAX_RESUME_CURSORS: usize = 1 + SHARDS.max as usize;
 
 /// Per-worker state of connection registration, mainly the requests that are waiting to be committed.
 #[derive(Default)]

@@ -23,11 +23,12 @@ mod user_activity;
 use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation};
 
 use crate::{
+    config::SessionConfig,
     room::{
         backpressure::Backlog, managed_entries::ManagedEntries, names_cache::NamesCache, replicas::Replicas,
         rights_changes::RightsChanges, user_activity::UserActivity,
     },
-    types::{Now, SessionConfig},
+    types::Now,
 };
 
 /// A worker's replica of the room's state, with the settings and conditions of its node.

@@ -22,6 +22,7 @@ use contract::deletion::PendingDeletions;
 use crate::{
     clients::Clients,
     commands::feature_tokens::{broadcast_feature_tokens, feature_tokens},
+    config::SessionConfig,
     delivery::Delivery,
     files::Files,
     history::{HistoryReads, playback::Playback},
@@ -33,7 +34,7 @@ use crate::{
     resume::Resumes,
     room::{RoomView, managed_entries::ManagedEntries, rights_changes::RightsWatcher},
     sign_in::SignIns,
-    types::{Counters, Random, SessionConfig, StrictTransport},
+    types::{Counters, Random, StrictTransport},
 };
 
 /// The reason why a node must shut down.

@@ -1,7 +1,7 @@
 //! Validates `spec.backup` and `spec.restore`.
 
 use api::{BackupLocation, ChatRoom, RoomData, names};
-use contract::{age_keys, duration::Span, log_archive::MAX_LAG_RANGE};
+use contract::{age_keys, duration::Span, log_archive::MAX_LAG_RANGE, setting_ranges::Bounds};
 use workloads::backup::pod;
 
 use super::{Defaults, ValidationErrors};
@@ -10,7 +10,7 @@ use crate::{
     room::Backup,
 };
 
-const MAX_TIMEOUT: Span = Span::from_secs(86_400);
+const TIMEOUT_RANGE: Bounds<Span> = Bounds { min: Span::from_secs(1), max: Span::from_secs(86_400) };
 
 pub(super) fn validate_backup(
     chat_room: &ChatRoom,
@@ -25,7 +25,7 @@ pub(super) fn validate_backup(
     check_location("spec.backup.to", &spec.to, chat_room, defaults, errors);
     Some(Backup {
         keep_for: spec.keep_for.as_ref().map(|text| errors.parse_duration("spec.backup.keepFor", text)),
-        timeout: errors.parse_bounded_duration("spec.backup.timeout", &spec.timeout, MAX_TIMEOUT),
+        timeout: errors.parse_bounded_duration("spec.backup.timeout", &spec.timeout, TIMEOUT_RANGE),
         max_archive_lag: spec.archive.as_ref().and_then(|archive| parse_max_lag(archive, errors)),
         recipients: spec
             .encryption

@@ -5,7 +5,7 @@ use contract::{
     account_names::configured_account,
     config::{self, ChatSettings},
     deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
-    duration::{MAX_SECONDS, Span},
+    setting_ranges,
 };
 use kube::ResourceExt;
 
@@ -34,11 +34,10 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
     let motd = motd.replace("\r\n", "\n");
     check_motd(&motd, errors);
     check_channels(channels, limits.channel_length, limits.topic_length, errors);
-    let largest = config::ChatLimits::MAX;
     for (field, length, largest) in [
-        ("spec.chat.limits.topicLength", limits.topic_length, largest.topic_length),
-        ("spec.chat.limits.kickLength", limits.kick_length, largest.kick_length),
-        ("spec.chat.limits.awayLength", limits.away_length, largest.away_length),
+        ("spec.chat.limits.topicLength", limits.topic_length, setting_ranges::TOPIC_LENGTH.max),
+        ("spec.chat.limits.kickLength", limits.kick_length, setting_ranges::KICK_LENGTH.max),
+        ("spec.chat.limits.awayLength", limits.away_length, setting_ranges::AWAY_LENGTH.max),
     ] {
         if length > largest {
             errors.add(field, format!("{length} is too long: the maximum is {largest}"));
@@ -71,7 +70,7 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
             max_age: errors.parse_bounded_duration(
                 "spec.chat.history.maxAge",
                 &history.max_age,
-                Span::from_secs(MAX_SECONDS),
+                setting_ranges::HISTORY_AGE,
             ),
             max_messages: history.max_messages,
             max_bytes: history.max_bytes.clone(),
@@ -228,7 +227,7 @@ pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut Vali
 /// Returns whether `name` is a valid IRC nick, by the same rules that the nodes apply.
 fn is_valid_nick(name: &str) -> bool {
     let special = |byte: u8| b"[]\\`_^{|}".contains(&byte);
-    name.len() <= usize::from(config::ChatLimits::MAX.nick_length)
+    name.len() <= usize::from(setting_ranges::NICK_LENGTH.max)
         && name.bytes().next().is_some_and(|first| first.is_ascii_alphabetic() || special(first))
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || special(byte))
 }

@@ -16,7 +16,7 @@ mod version_skew;
 
 use api::{ChatRoom, DurationText, names};
 use chat_features::FeatureLevel;
-use contract::{duration::Span, status::UnsafeRecoveryRequest};
+use contract::{duration::Span, setting_ranges::Bounds, status::UnsafeRecoveryRequest};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference};
 use kube::{Resource, ResourceExt};
@@ -353,8 +353,13 @@ impl ValidationErrors {
         })
     }
 
-    /// Parses a duration. Records an error if it is invalid, shorter than one second, or longer than `max`.
-    fn parse_bounded_duration(&mut self, field: &'static str, text: &DurationText, max: Span) -> Span {
+    /// Parses a duration. Records an error if it is invalid or out of bounds.
+    fn parse_bounded_duration(
+        &mut self,
+        field: &'static str,
+        text: &DurationText,
+        Bounds { min, max }: Bounds<Span>,
+    ) -> Span {
         let errors_before = self.0.len();
         let span = self.parse_duration(field, text);
         if self.0.len() > errors_before {
@@ -362,8 +367,8 @@ impl ValidationErrors {
         }
         if span > max {
             self.add(field, format!("{span} is too long: the maximum is {max}"));
-        } else if span.as_secs() == 0 {
-            self.add(field, format!("{span} is too short: the minimum is 1s"));
+        } else if span < min {
+            self.add(field, format!("{span} is too short: the minimum is {min}"));
         }
         span
     }

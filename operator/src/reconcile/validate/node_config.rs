@@ -5,6 +5,7 @@ use chat_features::FeatureLevel;
 use contract::{
     config::{self, JetStreamLog, LogConfig, NodeConfig, RaftLog, StoreLog},
     ports,
+    setting_ranges::{self, Bounds},
 };
 
 use super::{
@@ -55,12 +56,12 @@ pub(super) fn node_config(
         resume_window: errors.parse_bounded_duration(
             "spec.node.resumeWindow",
             &node.resume_window,
-            config::MAX_RESUME_WINDOW,
+            setting_ranges::RESUME_WINDOW,
         ),
         drain_deadline: errors.parse_bounded_duration(
             "spec.node.drainDeadline",
             &node.drain_deadline,
-            MAX_DRAIN_DURATION,
+            Bounds { max: MAX_DRAIN_DURATION, ..setting_ranges::DRAIN_DEADLINE },
         ),
         telemetry: config::Telemetry { level: node.log_level, format: node.log_format },
     };

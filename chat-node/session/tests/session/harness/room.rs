@@ -19,7 +19,7 @@ use chat_state::{
     leadership::Leadership,
     settings::Settings,
 };
-use contract::config::ConnectionLimits;
+use contract::config::{ConnectionLimits, NodeConfig};
 
 use self::{capture::LogCapture, disk::Disk};
 use super::random::Seeded;
@@ -87,7 +87,6 @@ impl Room {
         change: impl FnOnce(&mut SessionConfig),
     ) -> Self {
         let mut config = SessionConfig {
-            worker: 0,
             server_name: "irc.test".into(),
             network: "TestNet".into(),
             version: "chat-node-0.0.0".into(),
@@ -97,21 +96,7 @@ impl Room {
             contact: Some("chat@example.org".into()),
             hide_addresses: false,
             stay_signed_in_ms: 0,
-            offline_messages: true,
-            keep_channels: false,
-            registered_channels_per_account: contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT,
-            file_host: None,
-            push: None,
-            reconnect_to: "*".into(),
-            password_iterations: 1,
-            identity_provider: None,
-            sign_in_rules: Default::default(),
-            account_registration: true,
-            account_required: false,
-            guest_account: None,
-            server_operators: Vec::new(),
-            channel_operators: BTreeMap::new(),
-            channel_modes: BTreeMap::new(),
+            ..SessionConfig::new(&NodeConfig::default(), 1)
         };
         change(&mut config);
         let level = level.min(capture::max_initial_level());

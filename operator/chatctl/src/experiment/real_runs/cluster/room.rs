@@ -16,7 +16,7 @@ use api::{
 };
 use autoscaler::{Load, Observation};
 use clients::endpoints::Endpoints;
-use contract::{config, metrics, ports, process::ALLOW_CRASH_VARIABLE};
+use contract::{metrics, ports, process::ALLOW_CRASH_VARIABLE, setting_ranges};
 use elasticity::{
     controller::{self, Controller, OPERATOR_DOWNTIME},
     recorder::Recorder,
@@ -99,7 +99,7 @@ fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &Owne
     let mut spec = ChatRoomSpec { replicas, autoscaling: None, ..arm.room.clone() };
     // All clients connect from one pod. The per-address limit must not reject them, even when they reconnect
     // to a full node.
-    spec.node.max_connections_per_address = config::MAX_CONNECTIONS;
+    spec.node.max_connections_per_address = setting_ranges::CONNECTIONS_PER_ADDRESS.max;
     match &mut spec.mode {
         Mode::Stateful(stateful) => stateful.storage.retain = Retain::Delete,
         Mode::Stateless(Stateless { store: Store::Managed(store), .. }) => store.retain = Retain::Delete,

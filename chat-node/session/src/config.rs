@@ -1,0 +1,133 @@
+//! The settings of the session layer, and how they follow from the node's configuration.
+
+use std::collections::BTreeMap;
+
+use chat_protocol::{Folded, mode::parse_flood_limit};
+use chat_state::command::FloodLimit;
+use contract::{
+    account_names::configured_account,
+    config::{ConnectionLimits, DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT, IdentityProvider, NodeConfig},
+    push::Push,
+};
+
+use crate::sign_in_rules::SignInRules;
+
+/// The node and room settings that a worker needs.
+#[derive(Clone, Debug)]
+pub struct SessionConfig {
+    /// The zero-based index of this worker. It is included in request IDs to make them unique within the
+    /// node.
+    pub worker: u16,
+    pub server_name: String,
+    pub network: String,
+    /// The server version shown in numerics 002 and 004 and by VERSION, such as `chat-node-0.3.0`.
+    pub version: String,
+    /// The node's start time, as shown in `RPL_CREATED` (003).
+    pub created: String,
+    /// Number of channel shards in the room.
+    pub shards: u16,
+    /// Per-connection limits. The limit on the number of connections is enforced by the listeners instead.
+    pub limits: ConnectionLimits,
+    /// The administrators' contact information, shown by the ADMIN command.
+    pub contact: Option<String>,
+    /// Whether users' IP addresses are replaced with a hidden host (cloak).
+    pub hide_addresses: bool,
+    /// The `host:port` sent in RECONNECT when the node drains. `*` tells clients to reuse the same address.
+    pub reconnect_to: String,
+    /// Number of PBKDF2 iterations for hashing new passwords.
+    pub password_iterations: u32,
+    /// The discovery URL of the OpenID Connect provider whose tokens users can sign in with, if any.
+    pub identity_provider: Option<String>,
+    /// The rules that decide which users of the identity provider may sign in, and which become operators.
+    pub sign_in_rules: SignInRules,
+    /// Whether users may register accounts.
+    pub account_registration: bool,
+    /// Whether clients must sign in to an account to connect.
+    pub account_required: bool,
+    /// The account whose password serves as the shared server password for guests.
+    pub guest_account: Option<String>,
+    /// How long a device stays signed in, in milliseconds. 0 disables the feature.
+    pub stay_signed_in_ms: u64,
+    /// Whether direct messages to an offline account are stored for later delivery.
+    pub offline_messages: bool,
+    /// Whether a channel that an account creates is registered and kept, unless the client requests otherwise.
+    pub keep_channels: bool,
+    /// Maximum number of channels that an account may be the founder of, not counting archived channels.
+    pub registered_channels_per_account: u16,
+    /// `None` if file uploads are off.
+    pub file_host: Option<FileHost>,
+    /// `None` if push notifications are off.
+    pub push: Option<Push>,
+    /// Accounts whose owners may become server operators.
+    pub server_operators: Vec<String>,
+    /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.
+    pub channel_operators: BTreeMap<String, Vec<String>>,
+    /// The modes enforced on each configured channel, keyed by case-folded channel name.
+    pub channel_modes: BTreeMap<String, DeclaredModes>,
+}
+
+/// The settings for file uploads that are advertised to clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileHost {
+    pub upload_url: String,
+    pub max_file_bytes: u64,
+}
+
+/// The modes that the configuration enforces on a channel.
+#[derive(Clone, Debug, Default)]
+pub struct DeclaredModes {
+    pub letters: String,
+    pub key: Option<String>,
+    pub flood: Option<FloodLimit>,
+}
+
+impl SessionConfig {
+    /// Derives the settings of worker 0 from a valid configuration. `created` is empty, because this crate has no clock.
+    pub fn new(config: &NodeConfig, password_iterations: u32) -> Self {
+        let accounts =
+            |names: &[String]| -> Vec<String> { names.iter().map(|name| configured_account(name)).collect() };
+        Self {
+            worker: 0,
+            server_name: config.server_name.clone(),
+            network: config.network.clone(),
+            version: concat!("chat-node-", env!("CARGO_PKG_VERSION")).to_owned(),
+            created: String::new(),
+            shards: config.log.shards(),
+            limits: config.limits,
+            contact: config.contact.clone(),
+            hide_addresses: config.hide_addresses,
+            reconnect_to: "*".to_owned(),
+            password_iterations,
+            identity_provider: config.accounts.oidc.as_ref().map(IdentityProvider::discovery_url),
+            sign_in_rules: SignInRules::from_config(config),
+            account_registration: config.accounts.registration,
+            account_required: config.accounts.required,
+            guest_account: config.accounts.guests.as_deref().map(configured_account),
+            stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
+            offline_messages: config.accounts.offline_messages,
+            keep_channels: config.chat.keep_channels,
+            registered_channels_per_account: (config.chat.limits.registered_channels_per_account)
+                .unwrap_or(DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT),
+            file_host: config.files.as_ref().and_then(|files| {
+                Some(FileHost {
+                    upload_url: files.upload_url(),
+                    max_file_bytes: files.validate().ok()?.file_bytes,
+                })
+            }),
+            push: config.push.clone(),
+            server_operators: accounts(&config.accounts.operators),
+            channel_operators: (config.chat.channels.iter())
+                .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), accounts(&channel.operators)))
+                .collect(),
+            channel_modes: (config.chat.channels.iter())
+                .map(|channel| {
+                    let flood = channel.flood.as_ref().and_then(|flood| parse_flood_limit(flood));
+                    let flood = flood.map(|(messages, seconds)| FloodLimit { messages, seconds });
+                    let modes =
+                        DeclaredModes { letters: channel.modes.clone(), key: channel.key.clone(), flood };
+                    (Folded::new(&channel.name).as_str().to_owned(), modes)
+                })
+                .collect(),
+        }
+    }
+}

@@ -25,18 +25,7 @@
 //! that sent the command. `Clients` is the one part that all components share: the connections, the queue of
 //! proposals, and the counters.
 //!
-//! A module imports only from the lines below its own:
-//!
-//! 1. `background_jobs`: proposals that no client requests.
-//! 2. `worker`: the interface to the I/O layer, and the routing.
-//! 3. `resume`, `relocation`, `push`.
-//! 4. `registration`, `delivery`.
-//! 5. `commands`, `monitors`.
-//! 6. `sign_in`, `history`, `hooks`, `files`.
-//! 7. `clients`: sending to connections, closing them, and the `CommandContext`.
-//! 8. `connection`, `log`.
-//! 9. `room`, `rate_limits`.
-//! 10. `lines`, and the remaining modules, which have no state and may import each other.
+//! Dependencies between the modules point one way. `tests/session/layers.rs` lists their order, and enforces it.
 
 mod background_jobs;
 mod clients;

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
 use released::name_lists;
 
-use crate::{reconcile::metrics::Metrics, testing::source_files};
+use crate::reconcile::metrics::Metrics;
 
 #[test]
 fn metrics_of_every_release_keep_their_names_types_and_labels() {
@@ -27,7 +27,7 @@ fn metrics_of_every_release_keep_their_names_types_and_labels() {
 fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
     let literals_in = |parts: &[&str], is_name: fn(&str) -> bool| -> BTreeSet<String> {
-        let files = parts.iter().flat_map(|part| source_files(&sources.join(part)));
+        let files = parts.iter().flat_map(|part| layering::source_files(&sources.join(part)));
         let texts = files.map(|file| fs::read_to_string(file).unwrap());
         texts
             .flat_map(|text| {

@@ -9,8 +9,6 @@ mod scheduler;
 mod stateful;
 mod stateless;
 
-use std::path::{Path, PathBuf};
-
 use api::{ChatRoom, ChatRoomSpec, ChatRoomStatus, condition_types};
 use chat_features::FeatureLevel;
 use contract::status::{Durability, NodeState, NodeStatus};
@@ -132,16 +130,4 @@ pub(crate) fn example_manifests() -> std::collections::BTreeMap<String, String> 
         .map(Result::unwrap)
         .map(|file| (file.file_name().into_string().unwrap(), std::fs::read_to_string(file.path()).unwrap()))
         .collect()
-}
-
-/// Returns the source files under `path`, excluding test code.
-pub(crate) fn source_files(path: &Path) -> Vec<PathBuf> {
-    if path.is_file() {
-        return vec![path.to_owned()];
-    }
-    let entries = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
-    let is_test_code = |path: &PathBuf| {
-        path.file_stem().is_some_and(|name| name == "testing" || name.to_string_lossy().ends_with("tests"))
-    };
-    entries.filter(|path| !is_test_code(path)).flat_map(|path| source_files(&path)).collect()
 }

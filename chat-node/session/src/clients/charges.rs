@@ -10,6 +10,9 @@ use crate::{
     room::replicas::Replicas,
 };
 
+/// Work units charged for checking whether a user may read an archived channel.
+const WORK_PER_SCANNED_ARCHIVE: usize = 192;
+
 impl<Who> CommandContext<'_, Who> {
     /// Charges `item` to the storage quota of the client's address. If the quota is used up, returns a
     /// message for the user. Server operators are exempt.
@@ -26,6 +29,11 @@ impl<Who> CommandContext<'_, Who> {
         if let Some(address) = self.connection().limited_address {
             self.clients.address_budgets.charge(address, work);
         }
+    }
+
+    /// Charges a scan of all archived channels to the rate limit of the client's address.
+    pub(crate) fn charge_archive_scan(&mut self) {
+        self.charge_address(self.room.replicas.archived_channel_count() * WORK_PER_SCANNED_ARCHIVE);
     }
 
     /// Charges the client's address for the proposal that it has just queued: for the size of the proposal, and for its

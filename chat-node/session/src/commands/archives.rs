@@ -11,7 +11,6 @@ use chat_state::{
 
 use crate::{
     clients::context::CommandContext,
-    commands::long_reply::WorkBudget,
     history::reply::{BATCH_REFERENCE, send_history_batch},
     room::RoomView,
 };
@@ -34,7 +33,7 @@ pub(crate) fn handle_archives(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         let archive = channel.and_then(|channel| room.replicas.shard(channel.id.shard).archive(channel.id));
         (Vec::from_iter(channel.zip(archive)), 0)
     } else if let Ok(offset) = first.parse() {
-        charge_archive_scan(cx);
+        cx.charge_archive_scan();
         (find_archives(room, user, line.params.get_or_empty(1)), offset)
     } else {
         let text = "Give a channel, or the number of results to skip followed by the words to look for";
@@ -84,11 +83,6 @@ pub(super) fn find_archives<'a>(
 
 pub(super) fn topic_of(channel: &Channel) -> &str {
     channel.topic.as_ref().map_or("", |topic| &topic.text)
-}
-
-/// Charges a scan of all archived channels to the rate limit of the client's address.
-pub(crate) fn charge_archive_scan(cx: &mut CommandContext<'_>) {
-    cx.charge_address(cx.room.replicas.archived_channel_count() * WorkBudget::LINE_COST);
 }
 
 /// Returns the explanation for a command that was rejected because the channel `name` is archived.

@@ -4,14 +4,14 @@ use chat_protocol::Capability;
 use chat_state::{
     command::{Command, DirectoryCommand},
     directory::Directory,
-    event::EventKind,
+    entry::Proposal,
+    event::{Event, EventKind},
     ids::ShardId,
 };
 
 use crate::{
     clients::Clients,
     connection::history_read::MissedMessages,
-    delivery::Applied,
     history::{
         HistoryReads,
         lost_sessions::{LostSession, LostSessions, SignIn},
@@ -34,9 +34,10 @@ impl Playback {
         room: &RoomView,
         clients: &mut Clients,
         history: &mut HistoryReads,
-        applied: Applied<'_>,
+        shard: ShardId,
+        proposal: &Proposal,
+        event: &Event,
     ) {
-        let Applied { shard, proposal, event, .. } = applied;
         if !shard.is_directory() {
             return;
         }

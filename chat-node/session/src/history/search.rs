@@ -14,7 +14,6 @@ use chat_state::{
 
 use crate::{
     clients::{Clients, context::CommandContext},
-    commands::archives::charge_archive_scan,
     connection::{history_read::Keep, pending_commands::RunningSearch},
     history::{
         HistoryReads,
@@ -54,7 +53,7 @@ impl HistoryReads {
         let search =
             Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
         if target.is_none() {
-            charge_archive_scan(cx);
+            cx.charge_archive_scan();
         }
         let job_id = self.next_job_id();
         let label = cx.label;

@@ -163,7 +163,14 @@ impl Worker {
             | EventKind::MailboxOpened { .. }
             | EventKind::Copied { .. } => {}
         }
-        self.playback.handle_event(&self.room, &mut self.clients, &mut self.history, applied);
+        self.playback.handle_event(
+            &self.room,
+            &mut self.clients,
+            &mut self.history,
+            shard,
+            applied.proposal,
+            event,
+        );
         self.monitors.notify_of_presence(&self.room, &mut self.clients, &event.kind);
     }
 

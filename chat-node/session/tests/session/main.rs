@@ -9,6 +9,7 @@ mod harness;
 mod history_pages;
 mod hooks;
 mod large_channels;
+mod layers;
 mod lost_sessions;
 mod low_memory;
 mod managed_accounts;

@@ -10,7 +10,7 @@ use crate::{
     clients::context::CommandContext,
     commands::{
         account_channels::announce_account_to_shard,
-        archives::{ARCHIVES_PER_PAGE, charge_archive_scan, find_archives, topic_of},
+        archives::{ARCHIVES_PER_PAGE, find_archives, topic_of},
         channel_service::{
             ChanServContext, change_registration, find_registration,
             registration::{require_founder_capacity, require_shard_capacity},
@@ -88,7 +88,7 @@ pub(super) fn reopen_channel(
 }
 
 pub(super) fn list_archived_channels(cx: &mut CommandContext<'_>, filter: &str) {
-    charge_archive_scan(cx);
+    cx.charge_archive_scan();
     let found = find_archives(cx.room, cx.identity.user, filter);
     let summary = match found.len() {
         0 => "No archived channel was found.".to_owned(),

@@ -7,10 +7,7 @@
 use std::collections::BTreeMap;
 
 use chat_protocol::{Capability, Line, UnixMillis, search};
-use chat_state::{
-    channels::history::{ConversationPart, Direction, Matches, Search},
-    ids::UserId,
-};
+use chat_state::channels::history::{ConversationPart, Direction, Matches, Search};
 
 use crate::{
     clients::{Clients, context::CommandContext},
@@ -39,8 +36,7 @@ impl HistoryReads {
             }
         };
         let (replicas, target) = (&cx.room.replicas, request.target.clone());
-        let Some(conversations) = searchable_conversations(cx.room, cx.identity.user, target.as_deref())
-        else {
+        let Some(conversations) = searchable_conversations(cx, target.as_deref()) else {
             return cx.fail(
                 "SEARCH",
                 "INVALID_PARAMS",
@@ -52,9 +48,6 @@ impl HistoryReads {
         let cost = if request.refers_to.is_empty() { SEARCH_COST_IN_COMMANDS } else { 1 };
         let search =
             Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
-        if target.is_none() {
-            cx.charge_archive_scan();
-        }
         let job_id = self.next_job_id();
         let label = cx.label;
         let direction = search.direction();
@@ -73,7 +66,7 @@ fn send_matches(
     search: &RunningSearch,
     Matches { records, next_ms }: &Matches,
 ) -> Result<(), String> {
-    let conversations = searchable_conversations(cx.room, cx.identity.user, search.target.as_deref());
+    let conversations = searchable_conversations(cx, search.target.as_deref());
     let parts =
         conversations.iter().flatten().flat_map(|(name, parts)| parts.iter().map(move |part| (*name, part)));
     let parts: BTreeMap<_, _> = parts.map(|(name, part)| (part.id(), (name, part))).collect();
@@ -118,19 +111,20 @@ pub(crate) fn complete_search(
 }
 
 /// Returns the name and history of each of the user's conversations and readable archives. If `target` is given,
-/// returns only the conversation with that name.
+/// returns only the conversation with that name. Otherwise, the client is charged for scanning the archives.
 ///
 /// Returns `None` if the user has no conversation named `target`.
 fn searchable_conversations<'a>(
-    room: &'a RoomView,
-    user: UserId,
+    cx: &mut CommandContext<'a>,
     target: Option<&str>,
 ) -> Option<Vec<(&'a str, Vec<ConversationPart<'a>>)>> {
+    let (room, user) = (cx.room, cx.identity.user);
     if let Some(target) = target {
         return room
             .readable_conversation_or_archive(user, target)
             .map(|buffer| vec![(buffer.name, buffer.parts)]);
     }
+    cx.charge_archive_scan();
     let replicas = &room.replicas;
     let archives = replicas
         .readable_archives(user)

@@ -8,7 +8,11 @@
 //! `chat-node/session/src/commands/file_links.rs`. A file is also retained if the log has lost its latest claim. See
 //! `claims.rs`.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use chat_backup::archive::RoomSnapshot;
 use chat_features::Feature;
@@ -200,10 +204,12 @@ async fn mark_deleted(shared_state: &SharedState, files: &[UnusedFile]) -> Resul
         return Ok(ids);
     }
     // The command may use the reserve of a full disk, so a retried cleanup must not repeat it.
-    if retain_marked(shared_state, ids.clone()).await? == ids {
+    let marked = BTreeSet::from_iter(retain_marked(shared_state, ids.clone()).await?);
+    let unmarked: Vec<UnusedFile> = files.iter().filter(|file| !marked.contains(&file.id)).copied().collect();
+    if unmarked.is_empty() {
         return Ok(ids);
     }
-    commit(shared_state, FileCommand::MarkDeleted { files: files.to_vec() }).await?;
+    commit(shared_state, FileCommand::MarkDeleted { files: unmarked }).await?;
     retain_marked(shared_state, ids).await
 }
 

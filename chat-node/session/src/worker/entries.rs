@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_state::{
     channels::action::ServerAction,
-    command::{Command, DirectoryCommand},
+    command::{Command, DirectoryCommand, FileCommand},
     entry::{Entry, Origin, Proposal, Request},
     hint::Hint,
     ids::{Lineage, Position, PositionStatus, ShardId},
@@ -120,8 +120,9 @@ impl Worker {
         }
         if is_from_this_node && let Command::Directory(DirectoryCommand::File(command)) = &proposal.command {
             self.files.on_outcome(command, &outcome);
-            if let (Some(requester), Outcome::Applied(_)) = (&requester, &outcome) {
-                // The only file command of a client is the claim for its next message.
+            if let (FileCommand::Claim { .. }, Some(requester), Outcome::Applied(_)) =
+                (command, &requester, &outcome)
+            {
                 self.clients.connections.get_mut(requester.id).commands.are_files_claimed = true;
             }
         }

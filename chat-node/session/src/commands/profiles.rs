@@ -54,6 +54,12 @@ pub(crate) fn suggest_nick<Who>(cx: &mut CommandContext<'_, Who>, name: &str) {
     let suggestion = first_available_nick(&nick, room.max_nick_bytes(), |candidate| {
         is_suitable(candidate) || has_same_name(candidate) || !budget.try_spend(WorkBudget::LINE_COST)
     });
-    let text = format!("This is not a valid nick. Try {suggestion}");
+    let text = if directory.account(&suggestion).is_some() {
+        format!(
+            "This is not a valid nick. If the account {suggestion} is yours, sign in. Otherwise, choose another name"
+        )
+    } else {
+        format!("This is not a valid nick. Try {suggestion}")
+    };
     cx.fail("NICK", "INVALID_NICK", &[&nick, &suggestion], &text);
 }

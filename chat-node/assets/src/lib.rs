@@ -29,8 +29,11 @@ pub struct Sources(pub BTreeMap<String, Vec<u8>>);
 
 impl Sources {
     fn text(&self, path: &str) -> Result<&str, Error> {
-        let bytes = self.0.get(path).ok_or_else(|| Error::in_file(path, "the file does not exist"))?;
-        str::from_utf8(bytes).map_err(|_| Error::in_file(path, "the file is not UTF-8"))
+        let bytes = self
+            .0
+            .get(path)
+            .ok_or_else(|| Error::in_file(path, "the file does not exist. Create it, or correct the path"))?;
+        str::from_utf8(bytes).map_err(|_| Error::in_file(path, "the file is not UTF-8. Save it as UTF-8"))
     }
 }
 

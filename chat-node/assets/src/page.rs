@@ -101,7 +101,10 @@ fn inline_script(sources: &Sources, path: &str) -> Result<String, Error> {
     // An HTML parser converts line endings before the browser computes the script's hash.
     let code = script::bundle(sources, path)?.replace("\r\n", "\n");
     if code.to_ascii_lowercase().contains("</script") || code.contains("<!--") {
-        return Err(Error::in_file(path, "an inline script cannot contain `</script` or `<!--`"));
+        return Err(Error::in_file(
+            path,
+            "an inline script cannot contain `</script` or `<!--`. Write `<` as `\\x3c`",
+        ));
     }
     Ok(format!("'use strict';\n{code}"))
 }

@@ -49,7 +49,11 @@ impl Bundler<'_> {
         let module = Module::parse(path, self.sources.text(path)?)?;
         let is_entry_point = self.importers.is_empty();
         if let Some(line) = module.top_level_await.filter(|_| !is_entry_point) {
-            return Err(Error::at_line(path, line, "only an entry point may use `await` outside a function"));
+            return Err(Error::at_line(
+                path,
+                line,
+                "only an entry point may use `await` outside a function. Move it into an async function",
+            ));
         }
         self.importers.push(path.to_owned());
         let mut block = String::new();
@@ -76,7 +80,7 @@ impl Bundler<'_> {
         let Some(path) = resolve(importer, import.specifier).filter(|path| self.sources.0.contains_key(path))
         else {
             return Err(error(format!(
-                "`{}` is not the relative path of a file of the client",
+                "`{}` is not the relative path of a file of the client. Name an existing file, starting with `./` or `../`",
                 import.specifier
             )));
         };

@@ -59,7 +59,9 @@ impl<'a> Module<'a> {
                     return Err(error("`var` would be visible in other modules. Use `let`"));
                 }
                 (Kind::Word, word) if word.starts_with(EXPORTS_PREFIX) => {
-                    return Err(error(&format!("names that start with `{EXPORTS_PREFIX}` are reserved")));
+                    return Err(error(&format!(
+                        "names that start with `{EXPORTS_PREFIX}` are reserved. Use another name"
+                    )));
                 }
                 (_, text) => module.code += text,
             }

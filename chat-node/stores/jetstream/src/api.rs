@@ -50,7 +50,7 @@ struct SubjectsState {
 
 fn decode_response<T: DeserializeOwned>(subject: &str, response: &[u8]) -> Result<T, ApiError> {
     let unexpected = |error| {
-        ApiError::RequestFailure(
+        ApiError::NoResponse(
             RequestFailure::UndecodableResponse { subject: subject.to_owned(), error }.into(),
         )
     };
@@ -182,7 +182,7 @@ impl Connection {
         match self.call_api::<Found>(&format!("STREAM.MSG.GET.{stream}"), selector).await {
             Ok(Found { message }) => StreamMessage::try_from(message)
                 .map(Some)
-                .map_err(|error| ApiError::RequestFailure(RequestFailure::UndecodableMessage(error).into())),
+                .map_err(|error| ApiError::NoResponse(RequestFailure::UndecodableMessage(error).into())),
             Err(error) if error.has_code(ApiError::MESSAGE_NOT_FOUND) => Ok(None),
             Err(error) => Err(error),
         }

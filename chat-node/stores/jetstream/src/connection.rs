@@ -186,7 +186,7 @@ impl Connection {
             Ok(ConnectionStatus { is_closed: false, permission_error: Some(denied), .. }) => {
                 ApiError::PermissionDenied(denied.clone())
             }
-            _ => ApiError::RequestFailure(RequestFailure::ConnectionClosed.into()),
+            _ => ApiError::NoResponse(RequestFailure::ConnectionClosed.into()),
         }
     }
 
@@ -211,7 +211,7 @@ impl Connection {
         payload: Bytes,
     ) -> Result<Message, ApiError> {
         if self.is_closed() {
-            return Err(ApiError::RequestFailure(RequestFailure::ConnectionClosed.into()));
+            return Err(ApiError::NoResponse(RequestFailure::ConnectionClosed.into()));
         }
         let mut request = Request::new().payload(payload).timeout(Some(self.request_timeout));
         if let Some(headers) = headers {
@@ -221,11 +221,11 @@ impl Connection {
         self.run_until_failure(subject, response).await?.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => ApiError::NoResponders(subject.to_owned()),
             RequestErrorKind::MaxPayloadExceeded => ApiError::TooLarge(error.into()),
-            RequestErrorKind::TimedOut => ApiError::RequestFailure(
+            RequestErrorKind::TimedOut => ApiError::NoResponse(
                 RequestFailure::TimedOut { subject: subject.to_owned(), timeout: self.request_timeout }
                     .into(),
             ),
-            _ => ApiError::RequestFailure(error.into()),
+            _ => ApiError::NoResponse(error.into()),
         })
     }
 
@@ -272,11 +272,11 @@ impl Connection {
     /// Publishes a core NATS message without waiting for an acknowledgement.
     pub(crate) async fn send(&self, subject: String, payload: Bytes) -> Result<(), ApiError> {
         let sent = self.client.publish(subject.clone(), payload);
-        self.run_until_failure(&subject, sent).await?.map_err(|error| ApiError::RequestFailure(error.into()))
+        self.run_until_failure(&subject, sent).await?.map_err(|error| ApiError::NoResponse(error.into()))
     }
 
     pub(crate) async fn subscribe(&self, subject: String) -> Result<Subscriber, ApiError> {
-        self.client.subscribe(subject).await.map_err(|error| ApiError::RequestFailure(error.into()))
+        self.client.subscribe(subject).await.map_err(|error| ApiError::NoResponse(error.into()))
     }
 
     pub(crate) fn new_inbox(&self) -> String {

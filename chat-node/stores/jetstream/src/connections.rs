@@ -299,7 +299,7 @@ impl Connections {
             ApiError::JetStream { .. } | ApiError::TooLarge(_) => {}
             // The server applies changed permissions when a client connects.
             ApiError::PermissionDenied(_) => connection.close(),
-            ApiError::NoResponders(_) | ApiError::RequestFailure(_) => connection.invalidate_verification(),
+            ApiError::NoResponders(_) | ApiError::NoResponse(_) => connection.invalidate_verification(),
         }
         error.into_store_error(&connection.address)
     }

@@ -97,7 +97,7 @@ impl Consumer {
             let next = tokio::time::timeout(INACTIVITY_TIMEOUT, self.subscriber.next());
             let message = connection.run_until_failure(&self.inbox, next).await?;
             let Ok(Some(message)) = message else {
-                return Err(ApiError::RequestFailure(RequestFailure::ConsumerGone.into()));
+                return Err(ApiError::NoResponse(RequestFailure::ConsumerGone.into()));
             };
             if let Some(delivered) = self.on_message(connection, message).await? {
                 return Ok(delivered);
@@ -137,11 +137,11 @@ impl Consumer {
         let Some(DeliveryMetadata { sequence, consumer_sequence, time_ns, pending: pending_count }) =
             metadata
         else {
-            return Err(ApiError::RequestFailure(RequestFailure::NoSequenceNumber.into()));
+            return Err(ApiError::NoResponse(RequestFailure::NoSequenceNumber.into()));
         };
         self.received_count += 1;
         if consumer_sequence != self.received_count {
-            return Err(ApiError::RequestFailure(RequestFailure::ConsumerGap.into()));
+            return Err(ApiError::NoResponse(RequestFailure::ConsumerGap.into()));
         }
         Ok(Some(DeliveredMessage { message, sequence, time_ns, pending_count }))
     }

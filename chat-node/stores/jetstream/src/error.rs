@@ -30,7 +30,7 @@ pub(crate) enum ApiError {
     NoResponders(String),
     /// No usable response arrived, so the request may or may not have been executed.
     #[error("{0}")]
-    RequestFailure(Cause),
+    NoResponse(Cause),
 }
 
 impl ApiError {
@@ -97,7 +97,7 @@ impl ApiError {
     }
 }
 
-/// The reason for an [`ApiError::RequestFailure`], unless the client library has reported an error.
+/// A failure that this crate detects in a request or a consumer. It becomes the cause of an [`ApiError::NoResponse`].
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestFailure {
     #[error("the response to {subject} cannot be decoded: {error}")]

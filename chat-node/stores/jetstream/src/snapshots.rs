@@ -229,7 +229,7 @@ impl ShardSnapshots<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(SaveError::Api(ApiError::RequestFailure(RequestFailure::SnapshotContended.into())))
+        Err(SaveError::Api(ApiError::NoResponse(RequestFailure::SnapshotContended.into())))
     }
 
     /// Uploads the snapshot and those of its history chunks that the stream does not contain yet. Does not

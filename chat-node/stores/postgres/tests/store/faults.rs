@@ -24,7 +24,7 @@ fn reported_durability(server: &TestServer) -> (Durability, String) {
 fn durability_follows_the_server_settings() {
     let server = TestServer::start();
     assert_eq!(reported_durability(&server), (Durability::LocalFsync, String::new()));
-    let node = node(server.options(1), 1);
+    let node = node(&server.options(1), 1);
     server.execute("ALTER SYSTEM SET synchronous_commit = off");
     server.execute("SELECT pg_reload_conf()");
     // A running node detects the change within a few heartbeats.
@@ -50,7 +50,7 @@ fn acknowledged_messages_survive_a_promotion() {
     // The nodes know both addresses.
     let both = format!("postgresql://chat:sesame@{},{}/chat", primary.address(), standby.address());
     primary.write_url(&both);
-    let mut node = node(primary.options(1), 1);
+    let mut node = node(&primary.options(1), 1);
     for _ in 0..20 {
         node.commit_message();
     }
@@ -70,7 +70,7 @@ fn acknowledged_messages_survive_a_promotion() {
 fn a_missing_standby_does_not_exhaust_the_connections() {
     let server = TestServer::start_with(&PRIMARY_SETTINGS);
     let options = Options { statement_timeout: Duration::from_secs(1), ..server.options(1) };
-    let mut node = node(options.clone(), 1);
+    let mut node = node(&options, 1);
     node.commit_message();
     server.execute("ALTER SYSTEM SET synchronous_standby_names = 'away'");
     server.execute("SELECT pg_reload_conf()");
@@ -104,7 +104,7 @@ fn a_promotion_that_loses_messages_stops_the_nodes_that_had_them() {
     let standby = primary.start_standby("second");
     let both = format!("postgresql://chat:sesame@{},{}/chat", primary.address(), standby.address());
     primary.write_url(&both);
-    let mut node = node(primary.options(1), 1);
+    let mut node = node(&primary.options(1), 1);
     node.commit_message();
     let written = primary.execute("SELECT pg_current_wal_lsn()").remove(0);
     wait_until("the standby has the first message", || {
@@ -129,7 +129,7 @@ fn a_room_stays_read_only_while_the_entries_table_is_full() {
 }
 
 pub(crate) fn stays_read_only_without_space(server: &TestServer) {
-    let mut node = node(server.options(1), 1);
+    let mut node = node(&server.options(1), 1);
     node.commit_message();
     // Space freed by vacuum is reusable only within its table, so other tables may still accept writes.
     server.execute(
@@ -157,7 +157,7 @@ pub(crate) fn stays_read_only_without_space(server: &TestServer) {
 #[test]
 fn a_restored_backup_is_noticed_while_nodes_run() {
     let server = TestServer::start();
-    let mut node = node(server.options(1), 1);
+    let mut node = node(&server.options(1), 1);
     node.commit_message();
     // Simulate a restore into the running server, which replaces the contents of the tables.
     server.execute(
@@ -171,7 +171,7 @@ fn a_restored_backup_is_noticed_while_nodes_run() {
 #[test]
 fn a_dump_continues_on_another_server() {
     let (old, new) = (TestServer::start(), TestServer::start());
-    let mut node = node(old.options(1), 1);
+    let mut node = node(&old.options(1), 1);
     node.commit_message();
     node.save_snapshot();
     node.commit_message();
@@ -190,7 +190,7 @@ fn a_dump_continues_on_another_server() {
 #[test]
 fn a_changed_password_is_reloaded() {
     let server = TestServer::start();
-    let mut node = node(server.options(1), 1);
+    let mut node = node(&server.options(1), 1);
     node.commit_message();
     server.execute("ALTER ROLE chat PASSWORD 'other'");
     server.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'chat'");
@@ -204,7 +204,7 @@ fn a_changed_password_is_reloaded() {
 fn rooms_share_a_database() {
     let server = TestServer::start();
     let other = Options { room: "Market/2".to_owned(), ..server.options(1) };
-    let (mut one, mut two) = (node(server.options(1), 1), node(other, 1));
+    let (mut one, mut two) = (node(&server.options(1), 1), node(&other, 1));
     one.commit_message();
     two.commit_message();
     let schemas =
@@ -258,7 +258,7 @@ fn a_user_without_rights_on_the_database_can_use_a_prepared_schema() {
     let server = TestServer::start();
     server.execute("CREATE SCHEMA chatroom_lounge AUTHORIZATION guest");
     server.write_url(&server.url().replace("chat:", "guest:"));
-    node(server.options(1), 1).commit_message();
+    node(&server.options(1), 1).commit_message();
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn writers_wait_for_each_other_whatever_the_isolation_level() {
     const MESSAGES: usize = 100;
     let server = TestServer::start();
     server.execute("ALTER ROLE chat SET default_transaction_isolation = 'serializable'");
-    let nodes = [1, 2].map(|incarnation| node(server.options(1), incarnation));
+    let nodes = [1, 2].map(|incarnation| node(&server.options(1), incarnation));
     std::thread::scope(|scope| {
         for mut node in nodes {
             scope.spawn(move || (0..MESSAGES).for_each(|_| node.commit_message()));

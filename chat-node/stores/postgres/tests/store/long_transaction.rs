@@ -138,7 +138,7 @@ fn the_format_changes_while_nodes_write() {
 }
 
 pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
-    let mut nodes = [1, 2, 3].map(|incarnation| node(server.options(1), incarnation));
+    let mut nodes = [1, 2, 3].map(|incarnation| node(&server.options(1), incarnation));
     std::thread::scope(|scope| {
         for node in &mut nodes {
             scope.spawn(move || {

@@ -38,14 +38,11 @@ fn assert_open_fails(options: Options, message: &str) {
 
 /// Starts a node. Like a real node, it retries while the server is unavailable: on a busy host, logging in can take
 /// longer than the short timeouts that some tests set.
-fn node(options: Options, incarnation: u64) -> Node<PostgresStore> {
+fn node(options: &Options, incarnation: u64) -> Node<PostgresStore> {
     let deadline = Instant::now() + PROCESS_TIMEOUT;
     let result = loop {
-        if Instant::now() >= deadline {
-            break open(options);
-        }
         match open(options.clone()) {
-            Err(OpenError::Unavailable(_)) => thread::sleep(RETRY_DELAY),
+            Err(OpenError::Unavailable(_)) if Instant::now() < deadline => thread::sleep(RETRY_DELAY),
             result => break result,
         }
     };

@@ -68,7 +68,7 @@ fn nodes_work_through_a_pooler() {
     let mut server = TestServer::start();
     let pooler = Pooler::start(&server, "transaction");
     server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
-    let (mut one, mut two) = (node(server.options(1), 1), node(server.options(1), 2));
+    let (mut one, mut two) = (node(&server.options(1), 1), node(&server.options(1), 2));
     for _ in 0..10 {
         one.commit_message();
         wait_for_message(&mut two);
@@ -90,7 +90,7 @@ fn a_node_behind_a_pooler_polls_instead_of_waiting_for_hints() {
     server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
     let (opened, runtime) = crate::open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     let mut reader = opened.store.reader(opened.extents.iter().map(|extent| extent.last).collect());
-    let mut sender = node(server.options(1), 1);
+    let mut sender = node(&server.options(1), 1);
     sender.hint = Hint::Nodes(vec![Incarnation(1), Incarnation(2)]);
     for _ in 0..3 {
         sender.commit_message();

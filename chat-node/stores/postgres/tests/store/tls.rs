@@ -55,7 +55,7 @@ fn the_certificate_is_verified_with_the_configured_ca() {
     assert_open_fails(options(&server, "?sslmode=verify-full", None), "a CA that is not trusted here");
     assert_open_fails(options(&server, "", Some("no certificate")), "does not hold a certificate (PEM)");
     assert_open_fails(options(&server, "?sslmode=disable", Some(&ca)), "but a CA certificate is configured");
-    let mut node = node(options(&server, "?sslmode=verify-ca", Some(&ca)), 1);
+    let mut node = node(&options(&server, "?sslmode=verify-ca", Some(&ca)), 1);
     node.commit_message();
     assert!(is_encrypted(&server));
 }
@@ -63,7 +63,7 @@ fn the_certificate_is_verified_with_the_configured_ca() {
 #[test]
 fn a_url_without_ssl_mode_encrypts_if_the_server_can() {
     let (server, _) = server("db.example.org");
-    let mut node = node(options(&server, "", None), 1);
+    let mut node = node(&options(&server, "", None), 1);
     node.commit_message();
     assert!(is_encrypted(&server));
 }
@@ -86,7 +86,7 @@ fn the_right_ca_may_be_the_last_of_many() {
     };
     let bundle = (0..186).map(other).collect::<String>() + &ca;
     assert!(bundle.len() > 64 << 10);
-    node(options(&server, "?sslmode=verify-ca", Some(&bundle)), 1).commit_message();
+    node(&options(&server, "?sslmode=verify-ca", Some(&bundle)), 1).commit_message();
     assert_open_fails(
         options(&server, "?sslmode=verify-ca", Some(&bundle.repeat(20))),
         "is larger than 1024 KiB",
@@ -108,7 +108,7 @@ fn a_certificate_created_as_in_the_postgres_manual_works() {
     let [key, certificate] = ["server.key", "server.crt"]
         .map(|file| fs::read_to_string(server.directory().join(file)).expect("text"));
     use_certificate(&server, &certificate, &key);
-    let mut node = node(options(&server, "", None), 1);
+    let mut node = node(&options(&server, "", None), 1);
     node.commit_message();
     assert!(is_encrypted(&server));
 }
@@ -123,7 +123,7 @@ fn a_self_signed_certificate_is_trusted_when_it_is_configured() {
     let certificate = certificate.self_signed(&key).expect("signed").pem();
     use_certificate(&server, &certificate, &key.serialize_pem());
     assert_open_fails(options(&server, "", Some(&certificate)), "for another name than the one in its URL");
-    let mut node = node(options(&server, "?sslmode=verify-ca", Some(&certificate)), 1);
+    let mut node = node(&options(&server, "?sslmode=verify-ca", Some(&certificate)), 1);
     node.commit_message();
     assert!(is_encrypted(&server));
 }
@@ -140,11 +140,11 @@ fn a_common_name_counts_only_in_a_self_signed_certificate() {
     let issued = certificate.signed_by(&key, &rcgen::Issuer::new(ca, ca_key)).expect("signed").pem();
     use_certificate(&server, &issued, &key.serialize_pem());
     assert_open_fails(options(&server, "", Some(&ca_pem)), "give it a subjectAltName");
-    node(options(&server, "?sslmode=verify-ca", Some(&ca_pem)), 1).commit_message();
+    node(&options(&server, "?sslmode=verify-ca", Some(&ca_pem)), 1).commit_message();
 
     let server = TestServer::start();
     certificate.distinguished_name.push(DnType::CommonName, server.address().ip().to_string());
     let own = certificate.self_signed(&key).expect("signed").pem();
     use_certificate(&server, &own, &key.serialize_pem());
-    node(options(&server, "", Some(&own)), 1).commit_message();
+    node(&options(&server, "", Some(&own)), 1).commit_message();
 }

@@ -97,21 +97,24 @@ export function certainMatch(candidates, typed) {
 
 /**
  * Returns whether the display name contains `words`, a result of `displayNameWords`.
- * @param {Person} person
+ * @param {{ displayName?: string }} person
  * @param {string} words
  */
-export function hasWords({ displayName }, words) {
+export function hasWords({ displayName = '' }, words) {
   return words !== '' && ` ${displayNameWords(displayName)} `.includes(` ${words} `);
 }
 
 /**
- * Returns the index of the option that Enter chooses by default, or -1. Among several options, a display name is never
- * the default, because another user can imitate it.
- * @param {{ name: string }[]} options
+ * Returns the index of the option that Enter chooses by default, or -1. A display name can imitate another user, so it is
+ * the default only if no other option exists or may still arrive, and `typed` cannot be meant as an account.
+ * @param {{ name: string, displayName?: string }[]} options
  * @param {string} typed
  */
-export function defaultOption(options, typed) {
-  const hasDefault = options.length === 1 || (options.length > 1 && fold(options[0].name).includes(fold(typed)));
+export function defaultOption(options, typed, { isComplete = true } = {}) {
+  const [first] = options;
+  if (!first) return -1;
+  const mayImitateAccount = isNick(typed) && hasWords(first, displayNameWords(typed));
+  const hasDefault = fold(first.name).includes(fold(typed)) || (isComplete && options.length === 1 && !mayImitateAccount);
   return hasDefault ? 0 : -1;
 }
 

@@ -25,6 +25,7 @@ const MAX_CACHED_LOOKUPS = 200;
 const CACHE_LIFETIME_MS = 30_000;
 /** How long a message or a command waits for the server. After that, only the people whom the page knows are offered. */
 const LOOKUP_TIMEOUT_MS = 3_000;
+const CAPITALIZED_WORDS = /^\p{Lu}\S* \p{Lu}\p{Ll}/u;
 
 export class PeopleResolver {
   #session;
@@ -63,6 +64,14 @@ export class PeopleResolver {
       if (this.#lookups.size > MAX_CACHED_LOOKUPS) this.#lookups.delete([...this.#lookups.keys()][0]);
     }
     await this.#cached(typed)?.done;
+  }
+
+  /**
+   * Returns whether `lookUp` would add no candidates.
+   * @param {string} typed
+   */
+  isLookedUp(typed) {
+    return !this.#session.isOnline() || this.#cached(typed)?.found !== undefined;
   }
 
   /**
@@ -122,7 +131,7 @@ export class PeopleResolver {
   isResolved(text, references) {
     return references.every((reference) => {
       const [first] = reference.readings;
-      const isLookedUp = !this.#session.isOnline() || this.#queries(reference).every((typed) => this.#cached(typed)?.found);
+      const isLookedUp = this.#queries(reference).every((typed) => this.isLookedUp(typed));
       const isBare = text.slice(reference.start, first.end) === first.name;
       return isLookedUp && isBare && !this.#question(reference);
     });
@@ -214,7 +223,7 @@ export class PeopleResolver {
    */
   #question(reference) {
     const { kind, readings } = reference;
-    const [first] = readings;
+    const [first, second = first] = readings;
     const authors = kind === 'author' ? knownAuthors(this.#session.state()) : [];
     const people = rankMatches([...readings.slice(0, 2).flatMap(({ name }) => this.candidates(name)), ...authors], first.name);
     const matches = people.flatMap((person) => {
@@ -222,14 +231,19 @@ export class PeopleResolver {
       return reading ? { person, ...reading } : [];
     });
     matches.sort((a, b) => b.end - a.end);
-    const isOneWord = matches.every(({ end }) => end === first.end);
+    const named = people.find((person) => isNamed(person, first.name));
+    // “Anna Lang” may not mean the account anna, even if no candidate has that name: her account may be locked.
+    const mayBeFullName = named !== undefined && named.name !== first.name && CAPITALIZED_WORDS.test(second.name);
+    const isOneWord = !mayBeFullName && matches.every(({ end }) => end === first.end);
     if (isOneWord && (this.#mentionsMember(reference) || certainMatch(people, first.name))) return null;
     const whole = matches.map(({ person }) => person);
     whole.sort((a, b) => Number(b.account === first.name) - Number(a.account === first.name));
     // A command or a filter needs a person, so the start of a display name is enough.
     const candidates = whole.length > 0 || kind === 'mention' ? whole : people.filter(({ displayName }) => displayName !== '');
-    const mayKeep = kind === 'mention' || isNick(first.name);
-    return candidates.length > 0 ? { typed: (matches[0] ?? first).name, candidates, mayKeep } : null;
+    const mayKeep = kind === 'mention' || (!named && isNick(first.name));
+    const longest = matches[0] ?? first;
+    const typed = mayBeFullName && longest.end === first.end ? second.name : longest.name;
+    return candidates.length > 0 ? { typed, candidates, mayKeep } : null;
   }
 }
 

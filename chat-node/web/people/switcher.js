@@ -59,7 +59,8 @@ export class Switcher {
 
   get #selectedIndex() {
     const index = this.#choices.findIndex(({ name }) => name === this.#selectedName);
-    return index >= 0 ? index : defaultOption(this.#choices, this.#query);
+    const isComplete = this.#query.startsWith('#') || this.#chat.people.isLookedUp(this.#query);
+    return index >= 0 ? index : defaultOption(this.#choices, this.#query, { isComplete });
   }
 
   #update() {

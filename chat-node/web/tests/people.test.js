@@ -133,6 +133,15 @@ test('a full name in a mention or a command does not reach the owner of its firs
   }
 });
 
+test('a full name that the server does not list, such as that of a locked account, needs a choice too', async () => {
+  for (const text of ['/msg Bob Miller a secret', '@Anna Lang hi']) assert.deepEqual(await new Office().enter(text).serve(), [], text);
+});
+
+test('a display name that could be an account is not the default, even as the only option', () => {
+  assert.equal(defaultOption([{ name: 'eve', displayName: 'aschmidt' }], 'aschmidt'), -1);
+  assert.equal(defaultOption([{ name: 'wang', displayName: '王伟' }], '王伟'), 0);
+});
+
 test('ordinary messages and passwords are sent at once, without a lookup', () => {
   for (const text of ['thanks @anna', '@here Anna', '`@Anna Berg` a@Anna.org https://x.org/@Berg', '/msg NickServ secret']) {
     const page = new Office();

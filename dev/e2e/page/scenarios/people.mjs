@@ -128,6 +128,7 @@ async function useNewPhone(world) {
   await phone.sees('welcome back');
   await phone.enter('/msg Anna Schmidt only for you');
   await reads(phone, '#pick-list .option', ...NAMESAKES, 'Anna Berg anna');
+  await reads(phone, '#pick-keep:not([hidden])');
   await review(world, phone, 'phone-picker');
   await pickPerson(phone, 'aschmidt');
 }

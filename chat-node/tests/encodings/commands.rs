@@ -6,14 +6,14 @@ use chat_features::FeatureLevel;
 use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
-        AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand,
-        ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, DisconnectAction,
-        Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit, HookMessage,
-        HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind,
-        MemberRank, MemoryShortage, Message, MessageKind, ModeChange, NameSource, NamedAccount,
-        NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand, ProviderProfile,
-        PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash, UnusedFile, UserModes,
-        UsernameHash, VapidKey,
+        AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelAccount,
+        ChannelCommand, ChannelFlag, Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand,
+        DisconnectAction, Fact, FileCommand, FileId, FileOwner, FileReservation, Fingerprint, FloodLimit,
+        HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount,
+        ListKind, MemberRank, MemberSync, MemoryShortage, Message, MessageKind, ModeChange, NameSource,
+        NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand,
+        ProviderProfile, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash,
+        UnusedFile, UserModes, UsernameHash, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -436,7 +436,25 @@ fn channel_commands() -> Vec<ChannelCommand> {
             message: hook_message(),
             tags: "chatroom.dev/mentions=ann".into(),
         },
+        ChannelCommand::KickWithAccount {
+            account: channel_account(),
+            kick: Box::new(ChannelCommand::KickAccount { channel, account: ACCOUNT }),
+        },
+        ChannelCommand::SyncMember(Box::new(MemberSync {
+            channel,
+            user: UserId(1),
+            prefix: "ann!~a@host".into(),
+            account: Some(channel_account()),
+            previous_owner_period: Some(Period { from_ms: 7, until_ms: 8 }),
+            is_server_operator: false,
+            requested_rank: Some(MemberRank::Voice),
+            by: "irc.test".into(),
+        })),
     ]
+}
+
+fn channel_account() -> ChannelAccount {
+    ChannelAccount { number: ACCOUNT, id: acting_account().id, is_declared_operator: true }
 }
 
 fn hook_message() -> Box<HookMessage> {

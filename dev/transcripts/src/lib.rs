@@ -43,6 +43,7 @@
 //! | `@upgrade` | restarts the node with support for the highest feature level |
 //! | `@drain` | drains the node |
 //! | `@keep <number>` | moves clients to other nodes until this number of movable clients remains |
+//! | `@declare <channel> [<operator>...]` | reloads the settings with this declared channel and its operators |
 //! | `@hang-up <name>` | reports that the client has closed its socket, before the server has read EOF |
 //! | `@too-long <name>` | reports that a line from this client was dropped for being too long |
 //!

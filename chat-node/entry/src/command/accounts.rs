@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::{AccountId, MemberRank},
-    ids::{AccountNumber, UserId},
+    ids::{AccountNumber, ChannelId, UserId},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,32 @@ pub struct JoiningAccount {
 pub struct ActingAccount {
     pub number: AccountNumber,
     pub id: AccountId,
+}
+
+/// An account, with the data from which a shard determines the account's rank in one channel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChannelAccount {
+    pub number: AccountNumber,
+    pub id: AccountId,
+    /// Whether the settings make the account an operator of the channel, by its name or its claims.
+    pub is_declared_operator: bool,
+}
+
+/// The current sources of a channel member's rights, as the proposing chat node sees them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberSync {
+    pub channel: ChannelId,
+    pub user: UserId,
+    /// The member's `nick!user@host`.
+    pub prefix: Arc<str>,
+    pub account: Option<ChannelAccount>,
+    /// See [`JoiningAccount::previous_owner_period`].
+    pub previous_owner_period: Option<Period>,
+    pub is_server_operator: bool,
+    /// A rank that the member also gets, provided that the account has at least this rank.
+    pub requested_rank: Option<MemberRank>,
+    /// Name of the server, shown as the source of the resulting MODE or KICK.
+    pub by: Arc<str>,
 }
 
 /// A user who is being invited to a channel.

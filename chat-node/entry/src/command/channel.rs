@@ -6,8 +6,8 @@ use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ActingAccount, ChannelFlag, DeletedAccount, FloodLimit, HookMessage, Identity, Invitee, JoiningAccount,
-    MemberRank, Message, ModeChange, QuitCause, nested,
+    ActingAccount, ChannelAccount, ChannelFlag, DeletedAccount, FloodLimit, HookMessage, Identity, Invitee,
+    JoiningAccount, MemberRank, MemberSync, Message, ModeChange, QuitCause, nested,
 };
 use crate::{
     conversation::{ConversationKey, MessageStamp},
@@ -110,7 +110,7 @@ pub enum ChannelCommand {
         founder: AccountId,
     },
     /// Sets the rank that an account is entitled to in a registered channel, or revokes it if `rank` is
-    /// `None`. Only the founder may do this.
+    /// `None`. Only the founder may do this, or with `Feature::AccountRanks` also an operator.
     SetAccess {
         channel: ChannelId,
         by: AccountId,
@@ -289,35 +289,26 @@ pub enum ChannelCommand {
         message: Box<HookMessage>,
         tags: String,
     },
+    /// A `Kick` or `KickAccount` that is judged by the account's highest rank. It also revokes the account's other
+    /// memberships, and its entry in the access list.
+    KickWithAccount {
+        account: ChannelAccount,
+        #[serde(deserialize_with = "nested::deserialize")]
+        kick: Box<ChannelCommand>,
+    },
+    /// Makes a member's ranks match their sources, or removes a member whose access has ended. Replaces
+    /// `SetProviderRank`.
+    SyncMember(Box<MemberSync>),
 }
 
 impl ChannelCommand {
-    /// Returns the user whom this command removes from all channels of the shard, because the user has quit.
-    pub fn removed_user(&self) -> Option<UserId> {
-        match self {
-            Self::ForgetUser { user, .. }
-            | Self::ForgetSignedInUser { user, .. }
-            | Self::ForgetUserOfAccount { user, .. }
-            | Self::RemoveUser { user, .. } => Some(*user),
-            _ => None,
-        }
-    }
-
-    /// Returns the webhook's message if this command posts one.
-    pub fn hook_message(&self) -> Option<&HookMessage> {
-        match self {
-            Self::PostHookMessage(message) | Self::PostTaggedHookMessage { message, .. } => Some(message),
-            _ => None,
-        }
-    }
-
     /// Returns the feature that added this command, or `None` if every feature level has the command.
     pub(super) fn required_feature(&self) -> Option<Feature> {
         match self {
             Self::AsServerOperator(command)
                 if matches!(
                     command.required_feature(),
-                    Some(Feature::ArchivedChannels | Feature::TopicHistory)
+                    Some(Feature::ArchivedChannels | Feature::TopicHistory | Feature::AccountKicks)
                 ) =>
             {
                 command.required_feature()
@@ -358,6 +349,8 @@ impl ChannelCommand {
             | Self::KickAccount { .. }
             | Self::ForgetUserOfAccount { .. }
             | Self::RemoveAccount { .. } => Some(Feature::AccountOwnership),
+            Self::KickWithAccount { .. } => Some(Feature::AccountKicks),
+            Self::SyncMember(_) => Some(Feature::AccountRanks),
             Self::PartAccount { .. } => Some(Feature::AccountChannels),
             Self::Redact { .. } => Some(Feature::RichMessages),
             Self::SetTopic { .. } => Some(Feature::TopicHistory),

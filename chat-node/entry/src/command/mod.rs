@@ -20,7 +20,10 @@ use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    accounts::{ActingAccount, DeletedAccount, Invitee, JoiningAccount, NamedAccount, Period},
+    accounts::{
+        ActingAccount, ChannelAccount, DeletedAccount, Invitee, JoiningAccount, MemberSync, NamedAccount,
+        Period,
+    },
     channel::{AccountId, ChannelCommand, Target},
     credentials::{
         Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,

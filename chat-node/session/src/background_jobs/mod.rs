@@ -14,12 +14,12 @@
 //!   `revocations.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
 //! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
+mod channel_rights;
 mod channels;
 mod deletions;
 mod managed_accounts;
 mod memory_shortage;
 mod message_copies;
-mod provider_rights;
 mod requests;
 mod revocations;
 mod timeouts;
@@ -53,7 +53,6 @@ use crate::{
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
         memory_shortage::report_memory_shortage,
-        provider_rights::sync_provider_rights,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
         revocations::Revocations,
         users::{
@@ -494,7 +493,6 @@ impl BackgroundJobs {
         }
         erase_legacy_messages(room, job_requests);
         drop_ids_of_ended_sessions(room, job_requests);
-        sync_provider_rights(room, job_requests);
         // A node that has just started may have settings that cancel the pending deletions.
         if is_initialized {
             self.deletions.propose_due_deletions(room, &self.managed_accounts, job_requests);

@@ -38,7 +38,7 @@ pub(crate) enum Job {
     DropMessageIds(ShardId),
     EndSession(SessionId, Generation),
     EndServerOperator(UserId),
-    LendRank(ChannelId, UserId),
+    SyncMember(ChannelId, UserId),
     GracePeriod(ShardId, u64),
     Delete(ShardId, DeletionTarget),
     Shed(ShardId),

@@ -12,6 +12,7 @@ use chat_state::{
 
 use crate::{
     background_jobs::{
+        channel_rights::sync_channel_rights,
         managed_accounts::SECRET_PROPAGATION_MS,
         requests::{Job, JobRequests},
     },
@@ -106,5 +107,5 @@ fn revoke_ended_rights(
         let command = Command::Directory(directory.encoder().revoke_server_operator(user));
         job_requests.request_once(Job::EndServerOperator(user), ShardId::DIRECTORY, command);
     }
-    has_ended_rights
+    sync_channel_rights(room, user, job_requests) || has_ended_rights
 }

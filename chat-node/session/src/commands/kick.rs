@@ -1,8 +1,13 @@
 //! The KICK command.
 
+use chat_features::Feature;
 use chat_protocol::{Line, name, numeric};
 use chat_state::{
-    channels::action::{Kick, UserAction},
+    channels::{
+        Channel,
+        action::{Kick, UserAction},
+    },
+    command::{ChannelAccount, MemberRank},
     ids::UserId,
 };
 
@@ -14,7 +19,6 @@ use crate::{
         params::{check_member_or_server_operator, require_channel, require_user, split_unique_names},
     },
     connection::pending_commands::PendingKind,
-    room::replicas::ChannelRef,
     service::Service,
 };
 
@@ -32,57 +36,111 @@ pub(crate) fn handle_kick(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let reason = name::truncate(line.params.non_empty(2).unwrap_or(&by), limit).to_owned();
     let nicks = split_unique_names(nicks);
     cx.connection_mut().rate_limit.charge_for_size(reason.len(), 1, nicks.len());
+    let Some(channel) = cx.room.replicas.channel_by_id(channel_ref.id) else { return };
+    let directory = cx.room.replicas.directory();
+    let mut kicked_accounts = Vec::new();
     for nick in nicks {
-        kick_one(cx, &channel_ref, nick, &reason);
+        let account = match cx.room.replicas.user_by_nick(nick) {
+            Some((user, _)) => directory.account_of(user),
+            None => directory.account(nick),
+        };
+        match account.and_then(|account| cx.room.channel_account(account, &channel.name)) {
+            Some(account)
+                if kicks_whole_accounts(cx, channel) && kicked_accounts.contains(&account.number) => {}
+            Some(account) => {
+                kicked_accounts.push(account.number);
+                kick_account(cx, channel, nick, &account, &reason);
+            }
+            None => kick_nick(cx, channel, nick, &reason),
+        }
     }
 }
 
-fn kick_one(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, nick: &str, reason: &str) {
-    if kick_absent_account(cx, channel_ref, nick) {
-        return;
+fn kicks_whole_accounts(cx: &CommandContext<'_>, channel: &Channel) -> bool {
+    cx.room.replicas.shard(channel.id.shard).level().supports(Feature::AccountKicks)
+}
+
+/// Kicks all users of the account that `nick` refers to.
+fn kick_account(
+    cx: &mut CommandContext<'_>,
+    channel: &Channel,
+    nick: &str,
+    account: &ChannelAccount,
+    reason: &str,
+) {
+    let shard = cx.room.replicas.shard(channel.id.shard);
+    let requester = cx.identity.user;
+    let mut members = cx.room.replicas.directory().users_of_account(&account.id.name);
+    members.retain(|user| channel.member(*user).is_some());
+    let is_whole_account = kicks_whole_accounts(cx, channel);
+    let has_access = shard.has_revocable_access(account.number, channel.id)
+        || (is_whole_account && shard.listed_rank(channel.id, &account.id).is_some());
+    if members.is_empty() && has_access {
+        return kick_absent_account(cx, channel, account);
     }
+    if members.is_empty() || !is_whole_account {
+        return kick_nick(cx, channel, nick, reason);
+    }
+    // One rejection is enough.
+    if !shard.may_kick_account(channel, requester, account, cx.room.authority_of(requester)) {
+        members.truncate(1);
+    }
+    // A requester who kicks their own account needs the rank until the last kick.
+    members.sort_by_key(|user| *user == requester);
+    for &member in &members {
+        announce_account_to_shard(cx, channel.id.shard, member);
+    }
+    for member in members {
+        propose_kick(cx, channel, member, Some(account), reason);
+    }
+}
+
+/// Kicks only the user called `nick`, or replies that this user is not in the channel.
+fn kick_nick(cx: &mut CommandContext<'_>, channel: &Channel, nick: &str, reason: &str) {
     let Some((target, target_nick)) = require_user(cx, nick) else { return };
-    let channel = cx.room.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
-    if channel.is_none_or(|channel| channel.member(target).is_none()) {
-        cx.send_numeric(numeric::ERR_USERNOTINCHANNEL, &[&target_nick, &channel_ref.name]);
-        return;
+    if channel.member(target).is_none() {
+        return cx.send_numeric(numeric::ERR_USERNOTINCHANNEL, &[&target_nick, &channel.name]);
     }
-    let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
-    let kind = PendingKind::Kick { name: channel_ref.name.to_string(), nick: target_nick.clone() };
-    announce_account_to_shard(cx, channel_ref.id.shard, target);
-    let kick = Kick { channel: channel_ref.id, target, target_nick: &target_nick, reason, prefix: &prefix };
-    cx.propose_action(channel_ref.id.shard, UserAction::Kick(kick), kind);
+    announce_account_to_shard(cx, channel.id.shard, target);
+    propose_kick(cx, channel, target, None, reason);
 }
 
-/// Handles a KICK of an account that is not currently in the channel. Revokes the account's invitation or
-/// its right to rejoin.
-///
-/// Returns `false` if `nick` is not such an account, or if there is nothing to revoke.
-fn kick_absent_account(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, nick: &str) -> bool {
-    let (directory, id) = (cx.room.replicas.directory(), channel_ref.id);
+fn propose_kick(
+    cx: &mut CommandContext<'_>,
+    channel: &Channel,
+    target: UserId,
+    target_account: Option<&ChannelAccount>,
+    reason: &str,
+) {
+    let Some(prefix) = &cx.room.replicas.prefix_of(cx.identity) else { return };
+    let target_nick = &cx.room.replicas.nick_or(target, "");
+    let kind = PendingKind::Kick { name: channel.name.to_string(), nick: target_nick.clone() };
+    let kick = Kick { channel: channel.id, target, target_nick, target_account, reason, prefix };
+    cx.propose_action(channel.id.shard, UserAction::Kick(kick), kind);
+}
+
+/// Revokes the access of an account that is not currently in the channel.
+fn kick_absent_account(
+    cx: &mut CommandContext<'_>,
+    Channel { id, name: channel, .. }: &Channel,
+    account: &ChannelAccount,
+) {
     let shard = cx.room.replicas.shard(id.shard);
-    let user = cx.room.replicas.user_by_nick(nick).map(|(user, _)| user);
-    let Some(name) =
-        user.map_or(directory.account(nick), |user| directory.account_of(user)).map(|found| &found.name)
-    else {
-        return false;
-    };
-    let is_member = |user: &UserId| shard.channel(id).is_some_and(|channel| channel.member(*user).is_some());
-    let account = directory.account_number(name).filter(|account| shard.has_revocable_access(*account, id));
-    let Some(account) = account.filter(|_| !directory.users_of_account(name).iter().any(is_member)) else {
-        return false;
-    };
-    let channel = &channel_ref.name;
-    let listed = directory.account(name).zip(shard.registration(id));
-    if listed.is_some_and(|(account, registration)| registration.rank_of(&account.id()).is_some()) {
+    let name = &account.id.name;
+    let listed_rank = shard.listed_rank(*id, &account.id);
+    if listed_rank.is_some() && !shard.level().supports(Feature::AccountKicks) {
         let text =
             format!("{name} is not in {channel}, and may return while ChanServ ACCESS {channel} lists it.");
-        cx.notice_from(Service::ChanServ, &text);
-        return true;
+        return cx.notice_from(Service::ChanServ, &text);
     }
-    let success_notice =
-        format!("{name} was not in {channel}, and is no longer invited or remembered there.");
+    let success_notice = if listed_rank == Some(MemberRank::Founder) {
+        format!("{name} was not in {channel}, and may return as its founder.")
+    } else if account.is_declared_operator {
+        format!("{name} was not in {channel}, and may return while the settings make it an operator there.")
+    } else {
+        format!("{name} was not in {channel}, and is no longer invited or remembered there.")
+    };
     let kind = PendingKind::Registration { name: channel.to_string(), success_notice };
-    cx.propose_action(id.shard, UserAction::KickAbsent { channel: id, account }, kind);
-    true
+    let action = UserAction::KickAbsent { channel: *id, account: account.number, details: Some(account) };
+    cx.propose_action(id.shard, action, kind);
 }

@@ -14,7 +14,7 @@ use chat_state::{
     command::{
         Command, DirectoryCommand, FloodLimit, ListKind, MemberRank, ModeChange, Preference, UserModes,
     },
-    ids::ShardId,
+    ids::{ShardId, UserId},
 };
 
 use crate::{
@@ -88,7 +88,37 @@ fn handle_channel_mode(cx: &mut CommandContext<'_>, name: &str, line: &Line<'_>)
             }
         }
     }
-    propose_modes(cx, &channel_ref, remove_overridden_changes(&changes));
+    let changes = extend_demotions_to_accounts(cx, &channel_ref, remove_overridden_changes(&changes));
+    propose_modes(cx, &channel_ref, changes);
+}
+
+/// Repeats each removal of a rank for the other members of the same account who have that rank.
+fn extend_demotions_to_accounts(
+    cx: &CommandContext<'_>,
+    channel_ref: &ChannelRef,
+    changes: Vec<ModeChange>,
+) -> Vec<ModeChange> {
+    let replicas = &cx.room.replicas;
+    let channel = replicas.channel_by_id(channel_ref.id);
+    let Some(channel) = channel.filter(|_| cx.room.has_account_ranks(channel_ref.id.shard)) else {
+        return changes;
+    };
+    let mut extended = Vec::new();
+    for change in changes {
+        let ModeChange::Member { prefix, user, set: false, .. } = change else {
+            extended.push(change);
+            continue;
+        };
+        let has_rank = |other: &UserId| channel.member(*other).is_some_and(|member| member.has(prefix));
+        let mut users = vec![user];
+        users.extend(replicas.other_users_of_account(user).into_iter().filter(has_rank));
+        // The changes may span several proposals, each of which needs the requester's rank.
+        users.sort_by_key(|user| *user == cx.identity.user);
+        let demotion =
+            |user| ModeChange::Member { prefix, user, nick: replicas.nick_or(user, ""), set: false };
+        extended.extend(users.into_iter().map(demotion));
+    }
+    extended
 }
 
 /// Returns whether the user is at least a channel half-operator, or is a server operator.
@@ -143,6 +173,14 @@ fn convert_mode_change(
             let channel = cx.room.replicas.shard(channel_ref.id.shard).channel(channel_ref.id)?;
             if channel.member(user).is_none() {
                 cx.send_numeric(numeric::ERR_USERNOTINCHANNEL, &[&nick, &channel_ref.name]);
+                return None;
+            }
+            // The shard rejects this too, but may not know the account of a server operator who is not a member.
+            let promotes_own_account_from_outside = sign == Sign::Add
+                && channel.member(cx.identity.user).is_none()
+                && cx.room.replicas.other_users_of_account(cx.identity.user).contains(&user);
+            if promotes_own_account_from_outside && cx.room.has_account_ranks(channel.id.shard) {
+                cx.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
                 return None;
             }
             ModeChange::Member { prefix, user, nick, set: sign == Sign::Add }
@@ -207,7 +245,8 @@ fn propose_modes(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, changes:
     let mut lines = Vec::new();
     for change in changes {
         line.push(change);
-        if line.len() > 1 && encoded_len(&line) > capacity {
+        let rank_changes = line.iter().filter(|change| matches!(change, ModeChange::Member { .. })).count();
+        if line.len() > 1 && (encoded_len(&line) > capacity || rank_changes > MAX_MODES) {
             let last = line.split_off(line.len() - 1);
             lines.push(std::mem::replace(&mut line, last));
         }

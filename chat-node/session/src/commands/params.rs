@@ -57,7 +57,11 @@ pub(super) fn require_channel(cx: &mut CommandContext<'_>, name: &str) -> Option
         let channel = cx.room.replicas.shard(known.id.shard).channel(known.id);
         let user = cx.identity.user;
         channel.is_some_and(|channel| {
-            is_channel_visible(channel, Some(user)) || cx.room.may_read_archive(user, channel)
+            if cx.room.replicas.is_archived(channel.id) {
+                cx.room.may_read_archive(user, channel)
+            } else {
+                is_channel_visible(channel, Some(user))
+            }
         }) || cx.room.is_server_operator(user)
     });
     if channel.is_none() {

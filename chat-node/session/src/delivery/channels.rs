@@ -347,10 +347,19 @@ pub(crate) fn on_registration_changed(
     let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
     let PendingKind::Registration { name, success_notice } = &pending.kind else { return };
     clients.reply_to(room, requester.reply_target()).notice_from(Service::ChanServ, success_notice);
-    if let Some(UserAction::Transfer { to, .. }) = action {
-        let channel = ChannelRef { id: channel, name: name.as_str().into() };
-        for user in room.replicas.directory().users_of_account(&to.name) {
-            grant_entitled_rank(room, &mut clients.proposals, user, &channel);
+    if !room.has_account_ranks(channel.shard) && !matches!(action, Some(UserAction::Transfer { .. })) {
+        return;
+    }
+    // The leader would also apply the new ranks, but only on its next tick.
+    let channel_ref = ChannelRef { id: channel, name: name.as_str().into() };
+    for user in room.users_with_changed_access(channel, &proposal.command) {
+        if let Some(UserAction::SetAccess { rank: Some(_), .. }) = action
+            && let Some(command) =
+                room.member_sync_command(channel, user, room.rank_of_account(user, &channel_ref))
+        {
+            clients.proposals.push(room, channel.shard, None, command);
+        } else {
+            grant_entitled_rank(room, &mut clients.proposals, user, &channel_ref);
         }
     }
 }

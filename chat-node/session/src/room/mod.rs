@@ -8,6 +8,7 @@ pub(crate) mod addressees;
 pub(crate) mod admission;
 mod archives;
 pub(crate) mod backpressure;
+mod channel_rights;
 pub(crate) mod conversations;
 pub(crate) mod deletions;
 mod direct_history;

@@ -128,10 +128,10 @@ impl RoomView {
 
     /// Like [`Self::rank_of_account`], for an account that may be offline.
     pub(crate) fn rank_granted_to(&self, account: &Account, channel_ref: &ChannelRef) -> Option<MemberRank> {
-        if let Some(registration) = self.replicas.shard(channel_ref.id.shard).registration(channel_ref.id) {
-            return registration.rank_of(&account.id());
-        }
-        self.is_configured_channel_operator(account, &channel_ref.name).then_some(MemberRank::Operator)
+        let listed = self.replicas.shard(channel_ref.id.shard).listed_rank(channel_ref.id, &account.id());
+        self.is_configured_channel_operator(account, &channel_ref.name)
+            .then_some(MemberRank::Operator)
+            .max(listed)
     }
 
     pub(crate) fn is_server_operator(&self, user: UserId) -> bool {

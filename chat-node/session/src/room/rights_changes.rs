@@ -9,7 +9,7 @@ use chat_state::{
     command::Command,
     directory::{AccountKind, Directory, DirectoryAction, UserAction},
     event::{Event, EventKind},
-    ids::UserId,
+    ids::{ShardId, UserId},
 };
 
 use crate::room::RoomView;
@@ -61,7 +61,13 @@ impl RightsChanges {
 
 impl RoomView {
     /// Records the users whose rights may have changed through `event`, which resulted from `command`.
-    pub(crate) fn record_rights_change(&mut self, command: &Command, event: &Event) {
+    pub(crate) fn record_rights_change(&mut self, shard: ShardId, command: &Command, event: &Event) {
+        if let EventKind::Message { .. } = event.kind {
+            return;
+        }
+        for user in self.users_to_sync(shard, command, event) {
+            self.rights_changes.record_user(user);
+        }
         let directory = self.replicas.directory();
         let action = || match command {
             Command::Directory(command) => Some(DirectoryAction::from(command)),

@@ -37,7 +37,7 @@ impl Worker {
     pub(super) fn handle_event(&mut self, applied: Applied<'_>, is_from_this_node: bool) {
         let Applied { shard, proposal, event, requester } = applied;
         self.room.user_activity.record_event(event, self.room.replicas.directory());
-        self.room.record_rights_change(&proposal.command, event);
+        self.room.record_rights_change(shard, &proposal.command, event);
         self.room.names_cache.record_event(event, &self.room.replicas);
         match &event.kind {
             EventKind::LevelRaised { level } if *level > FeatureLevel::SUPPORTED => {

@@ -13,7 +13,7 @@ use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channels::{Channel, ChannelShard, Member, retained_channels::RetainedChannels},
+    channels::{Channel, ChannelShard, retained_channels::RetainedChannels},
     command::{MemberRank, QuitCause},
     entry::{Entry, Proposal},
     ids::{AccountNumber, ChannelId, UserId},
@@ -66,6 +66,18 @@ impl Absences {
         }
     }
 
+    /// Removes the given ranks from those that are saved for the disconnected users of `account`.
+    pub(super) fn remove_saved_ranks(
+        &mut self,
+        channel: ChannelId,
+        account: AccountNumber,
+        ranks: &[MemberRank],
+    ) {
+        let suffix = member_key("", Some(account));
+        self.ranks
+            .retain(|(_, of, key), rank| !(*of == channel && key.ends_with(&suffix) && ranks.contains(rank)));
+    }
+
     /// Removes all entries for a deleted or archived channel.
     pub(super) fn remove_channel(&mut self, channel: ChannelId) {
         self.channels.remove_through(channel, u64::MAX);
@@ -113,10 +125,8 @@ impl ChannelShard {
         };
         let latest_ordinary_ms = self.latest_ordinary_deadline_ms();
         let Some(found) = self.channel(channel) else { return };
-        // A rank that depends on the identity provider is not saved. It is granted again if the account is
-        // still entitled to it.
-        let rank =
-            found.member(user).filter(|member| !member.has_provider_rank()).and_then(Member::highest_prefix);
+        let sources = self.tables.right_sources.get(channel, user);
+        let rank = found.member(user).and_then(|member| sources.independent_rank(member));
         let is_last = found.members.len() == 1 && found.declared_topic.is_none();
         let is_temporary = self.is_temporary(found);
         if let Some(rank) = rank {

@@ -250,13 +250,27 @@ impl ChannelShard {
             key: at_join.is_none_or(|had| had.key)
                 || admission.is_some_and(|admission| admission.key_at > joined),
         };
-        self.add_account_channel(account, channel, exemptions);
+        self.add_channel_of_member(account, user, channel, exemptions);
+    }
+
+    /// Like [`Self::add_account_channel`], but only if the membership of `user` earns lasting access.
+    pub(super) fn add_channel_of_member(
+        &mut self,
+        account: AccountNumber,
+        user: UserId,
+        channel: ChannelId,
+        exemptions: JoinExemptions,
+    ) {
+        if self.tables.right_sources.get(channel, user).earns_lasting_access() {
+            self.add_account_channel(account, channel, exemptions);
+        }
     }
 
     pub(super) fn exempt_current_members(&mut self, channel: ChannelId, exemptions: JoinExemptions) {
         let members = self.channel(channel).into_iter().flat_map(|found| found.members.users());
-        for account in members.filter_map(|user| self.known_account_of(user)).collect::<Vec<_>>() {
-            self.add_account_channel(account, channel, exemptions);
+        let signed_in = members.filter_map(|user| Some((user, self.known_account_of(user)?)));
+        for (user, account) in signed_in.collect::<Vec<_>>() {
+            self.add_channel_of_member(account, user, channel, exemptions);
         }
     }
 

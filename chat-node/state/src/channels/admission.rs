@@ -13,12 +13,12 @@ use crate::{
         account_channels::JoinExemptions,
         action::Join,
         channel::{MAX_INVITATIONS, MaskSubject},
+        right_sources::Admission,
     },
     command::{
         ChannelFlag, DeletedAccount, Identity, Invitee, JoiningAccount, ListKind, MemberRank, ModeChange,
         Period,
     },
-    event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
     names::folded,
     outcome::Refusal,
@@ -132,6 +132,29 @@ impl ChannelShard {
         }
         let exemptions = self.join_exemptions(channel, user, join.key, join.entrant);
         self.check_admission(channel, (user, &subject), exemptions, join.entrant)
+    }
+
+    /// Returns the least privileged reason why a user may be in the channel, or `None` if there is none. The member
+    /// limit is ignored, because it does not revoke access.
+    pub(super) fn find_admission(
+        &self,
+        channel: &Channel,
+        subject: (UserId, &MaskSubject<'_>),
+        exemptions: JoinExemptions,
+        entrant: Option<JoiningAccount>,
+        authority: Authority,
+    ) -> Option<Admission> {
+        let admits = |entrant| {
+            let result = self.check_admission(channel, subject, exemptions, entrant);
+            matches!(result, Ok(()) | Err(Refusal::ChannelFull))
+        };
+        if admits(entrant.map(|entrant| JoiningAccount { rank: None, ..entrant })) {
+            Some(Admission::Ordinary)
+        } else if admits(entrant) {
+            entrant?.rank.map(Admission::AccountRank)
+        } else {
+            (authority == Authority::ServerOperator).then_some(Admission::ServerOperator)
+        }
     }
 
     /// Checks that a non-member may join the channel, given its bans, modes and member limit.
@@ -264,21 +287,6 @@ impl ChannelShard {
             || self
                 .admission_state(channel)
                 .is_some_and(|admission| admission.invitations.contains_key(&PersonId::Account(account)))
-    }
-
-    /// Applies a KICK to an account that is not currently in the channel. Removes the account's invitation,
-    /// and removes the channel from the account's channel list.
-    pub(super) fn kick_absent_account(
-        &mut self,
-        user: UserId,
-        channel: ChannelId,
-        account: AccountNumber,
-        authority: Authority,
-    ) -> Result<EventKind, Refusal> {
-        self.require_channel(channel)?.require_rank(user, MemberRank::HalfOperator, authority)?;
-        self.remove_account_channel(account, channel);
-        self.remove_invitation(channel, PersonId::Account(account));
-        Ok(EventKind::RegistrationChanged { channel })
     }
 
     /// Revokes all channel access of a deleted account, so that the next owner of its name does not inherit

@@ -123,6 +123,7 @@ impl ChannelShard {
             ServerAction::SetProviderRank { channel, user, nick, set, by } => {
                 self.set_provider_rank(channel, (user, nick), set, by)?
             }
+            ServerAction::SyncMember(sync) => self.sync_member(sync)?,
             ServerAction::SetModes { channel, flags, key, flood, by } => {
                 self.set_modes(channel, flags, key, flood, by)?
             }
@@ -154,8 +155,8 @@ impl ChannelShard {
                 None => self.apply_topic(user, channel, topic, prefix, authority),
             },
             UserAction::Kick(kick) => self.kick(user, kick, authority),
-            UserAction::KickAbsent { channel, account } => {
-                self.kick_absent_account(user, channel, account, authority)
+            UserAction::KickAbsent { channel, account, details } => {
+                self.kick_absent_account(user, channel, account, details, authority)
             }
             UserAction::Mode { channel, changes, prefix } => {
                 self.apply_mode(user, channel, changes, prefix, authority)
@@ -169,9 +170,9 @@ impl ChannelShard {
             }
             UserAction::Transfer { channel, by, to } => self.transfer(channel, by, to, authority),
             UserAction::SetAccess { channel, by, account, rank } => {
-                self.set_access(channel, by, account, rank, authority)
+                self.set_access((user, by), channel, account, rank, authority)
             }
-            UserAction::Unregister { channel, by } => self.unregister(channel, by, authority),
+            UserAction::Unregister { channel, by } => self.unregister((user, by), channel, authority),
             UserAction::Archive { channel, account, prefix } => {
                 self.archive_channel((user, directory_position), channel, account, prefix, authority)
             }
@@ -201,6 +202,9 @@ impl ChannelShard {
                 }
                 if enables(Feature::HistoryLanes) {
                     self.enable_history_lanes();
+                }
+                if enables(Feature::AccountRanks) {
+                    self.migrate_to_right_sources();
                 }
                 Ok(raised)
             }

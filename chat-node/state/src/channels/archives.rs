@@ -88,9 +88,7 @@ impl Archive {
 }
 
 impl FormerMember {
-    fn present(member: &Member, person: PersonId) -> Self {
-        // The identity provider can revoke its rank at any time, so that rank is not recorded.
-        let rank = member.highest_prefix().filter(|_| !member.has_provider_rank());
+    fn present(rank: Option<MemberRank>, person: PersonId) -> Self {
         // The exemptions of an account are in its channel list. Those of a guest pass to the account that it signs in to.
         let exemptions =
             if person.guest().is_some() { JoinExemptions::ALL } else { JoinExemptions::default() };
@@ -140,7 +138,7 @@ impl ChannelShard {
         account: Option<&ActingAccount>,
     ) -> Option<MemberRank> {
         let former = self.archive(channel.id).and_then(|archive| archive.former_member(user, account)?.rank);
-        let registered = account.and_then(|account| self.registration(channel.id)?.rank_of(&account.id));
+        let registered = account.and_then(|account| self.listed_rank(channel.id, &account.id));
         channel.rank(user).max(former).max(registered)
     }
 
@@ -252,7 +250,13 @@ impl ChannelShard {
         }
         for (user, member) in &members {
             let person = PersonId::new(*user, self.known_account_of(*user));
-            archive.add_former_member(person, FormerMember::present(member, person));
+            let sources = self.tables.right_sources.get(channel, *user);
+            if sources.earns_lasting_access() {
+                archive.add_former_member(
+                    person,
+                    FormerMember::present(sources.independent_rank(member), person),
+                );
+            }
             self.remove_member(channel, *user);
         }
         self.tables.absences.remove_channel(channel);

@@ -120,7 +120,7 @@ impl Ranks {
     /// Flag that is set if the external identity provider manages the member's channel operator status. The
     /// flag stays set while that status is revoked.
     ///
-    /// Only used from feature level 5 on.
+    /// Only used at feature levels 5 to 7.
     const PROVIDER_CONTROLLED: u8 = 1 << 7;
 
     pub(super) fn set_operator_from_provider(&mut self, is_operator: bool) {
@@ -136,11 +136,24 @@ impl Ranks {
         ranks
     }
 
-    fn contains(self, rank: MemberRank) -> bool {
+    /// Returns the ranks from highest to lowest.
+    pub(super) fn iter(self) -> impl Iterator<Item = MemberRank> {
+        MemberRank::ALL.into_iter().filter(move |rank| self.contains(*rank))
+    }
+
+    pub(super) fn highest(self) -> Option<MemberRank> {
+        self.iter().next()
+    }
+
+    pub(super) fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    pub(super) fn contains(self, rank: MemberRank) -> bool {
         self.0 & (1 << rank as u8) != 0
     }
 
-    fn set(&mut self, rank: MemberRank, set: bool) {
+    pub(super) fn set(&mut self, rank: MemberRank, set: bool) {
         let bit = 1 << rank as u8;
         self.0 = if set { self.0 | bit } else { self.0 & !bit };
     }
@@ -193,8 +206,7 @@ impl Member {
 
     /// Returns the member's ranks from highest to lowest, as the `multi-prefix` capability requires.
     pub fn prefixes(&self) -> impl Iterator<Item = MemberRank> + use<> {
-        let member = *self;
-        MemberRank::ALL.into_iter().filter(move |prefix| member.has(*prefix))
+        self.ranks.iter()
     }
 
     /// Returns whether the member's rank is `min_rank` or higher. Always returns `true` if `min_rank` is
@@ -349,6 +361,14 @@ impl Channel {
             return Err(Refusal::BadKey);
         }
         if self.is_full() { Err(Refusal::ChannelFull) } else { Ok(()) }
+    }
+
+    /// Returns whether a ban, or a mode other than the member limit, can prevent a join.
+    pub(super) fn restricts_joins(&self) -> bool {
+        self.has(ChannelFlag::InviteOnly)
+            || self.has(ChannelFlag::AccountsOnly)
+            || self.key.is_some()
+            || !self.bans.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {

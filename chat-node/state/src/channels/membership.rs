@@ -1,4 +1,4 @@
-//! Channel membership (JOIN, PART, KICK, INVITE), and the creation and removal of channels.
+//! Channel membership (JOIN, PART, INVITE), and the creation and removal of channels.
 
 use std::sync::Arc;
 
@@ -8,14 +8,15 @@ use crate::{
     channels::{
         Authority, Channel, ChannelShard, Member,
         account_channels::JoinExemptions,
-        action::{Invite, Join, Kick},
+        action::{Invite, Join},
         channel::{MaskSubject, Ranks},
         history::ConversationKey,
+        right_sources::Admission,
     },
     command::{ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank},
     event::EventKind,
     ids::{ChannelId, PersonId, Position, UserId, channel_shard},
-    names::{folded, is_valid_channel, truncate},
+    names::{folded, is_valid_channel},
     outcome::Refusal,
 };
 
@@ -40,6 +41,7 @@ impl ChannelShard {
             return Err(Refusal::Malformed);
         }
         let mut exemptions = JoinExemptions::default();
+        let mut admission = Admission::Ordinary;
         if let Some(channel) = found.and_then(|id| self.channel(id)) {
             self.reject_archived(channel.id)?;
             if channel.member(user).is_some() {
@@ -49,6 +51,15 @@ impl ChannelShard {
                 self.check_join(channel, user, &join)?;
             }
             exemptions = self.join_exemptions(channel, user, key, entrant);
+            if self.level().supports(Feature::AccountRanks) && channel.restricts_joins() {
+                let subject = self.mask_subject(prefix, identity);
+                let is_account_deleted =
+                    entrant.is_some_and(|entrant| self.is_account_deleted(entrant.account));
+                admission = self
+                    .find_admission(channel, (user, &subject), exemptions, entrant, authority)
+                    .filter(|_| !is_account_deleted)
+                    .unwrap_or(Admission::Unverified);
+            }
         }
         if self.channels_of(user).count() >= usize::from(limits.channels_per_user) {
             return Err(Refusal::TooManyChannels);
@@ -63,6 +74,7 @@ impl ChannelShard {
         channel.members.insert(user, Member { ranks: Ranks::only(rank), joined, joined_directory_position });
         channel.legacy_invitations.remove(&user);
         let name = Arc::clone(&channel.name);
+        self.tables.right_sources.set_admission(id, user, admission);
         self.end_absence(id, user, prefix, entrant.map(|entrant| entrant.account));
         if let Some(identity) = identity {
             self.tables.identities.insert(user, identity.clone());
@@ -73,7 +85,7 @@ impl ChannelShard {
         }
         if let Some(JoiningAccount { account, .. }) = entrant {
             let _ = self.link_user_to_account(user, account);
-            self.add_account_channel(account, id, exemptions);
+            self.add_channel_of_member(account, user, id, exemptions);
         }
         self.state.participant_mut(user).channels.insert(id, ());
         if let Some(founder) = founder.filter(|_| created) {
@@ -113,34 +125,6 @@ impl ChannelShard {
         self.remove_parted_or_kicked_member(channel, user);
         let reason = reason.map(str::to_owned);
         Ok(EventKind::Parted { channel, name, prefix: Arc::clone(prefix), reason })
-    }
-
-    pub(super) fn kick(
-        &mut self,
-        user: UserId,
-        Kick { channel, target, target_nick, reason, prefix }: Kick<'_>,
-        authority: Authority,
-    ) -> Result<EventKind, Refusal> {
-        let limit = self.state.common.settings.limits.kick_length;
-        let found = self.require_channel(channel)?;
-        found.require_rank(user, MemberRank::HalfOperator, authority)?;
-        if found.member(target).is_none() {
-            return Err(Refusal::UserNotInChannel);
-        }
-        if authority == Authority::Member && !found.can_remove(found.rank(user), target) {
-            return Err(Refusal::HigherRank);
-        }
-        let name = Arc::clone(&found.name);
-        self.remove_invitation(channel, PersonId::new(target, self.known_account_of(target)));
-        self.remove_parted_or_kicked_member(channel, target);
-        Ok(EventKind::Kicked {
-            channel,
-            name,
-            prefix: Arc::clone(prefix),
-            target,
-            target_nick: target_nick.to_owned(),
-            reason: truncate(reason, limit).to_owned(),
-        })
     }
 
     /// Applies an INVITE command.
@@ -184,7 +168,7 @@ impl ChannelShard {
     ///
     /// Also removes the channel from the account's list of joined channels. The member's state is saved, so
     /// that missed events can be replayed later.
-    fn remove_parted_or_kicked_member(&mut self, channel: ChannelId, user: UserId) {
+    pub(super) fn remove_parted_or_kicked_member(&mut self, channel: ChannelId, user: UserId) {
         let member = self.channel(channel).and_then(|channel| channel.member(user)).copied();
         let at = self.state.common.next_position();
         self.state.departed_members.extend(member.map(|member| (at, member)));
@@ -199,6 +183,7 @@ impl ChannelShard {
         self.channel_mut(channel).members.remove(user);
         self.state.participant_mut(user).channels.remove(&channel);
         self.tables.user_accounts.exemptions_at_join.remove(&(user, channel));
+        self.tables.right_sources.remove(channel, user);
         self.clear_rank_to_restore(channel, user);
         self.remove_channel_if_unused(channel);
     }
@@ -232,6 +217,7 @@ impl ChannelShard {
             self.state.last_evicted_in_channel.remove(&channel);
             self.tables.last_evicted_presence.remove(&channel);
             self.tables.absences.remove_channel(channel);
+            self.tables.registry.remove(channel);
             self.tables.admission_states.remove(&channel);
             let _ = self.tables.flood_limits.set(channel, None);
             self.remove_conversation(ConversationKey::Channel(channel));

@@ -6,14 +6,17 @@
 //! - Input: `action/mod.rs` defines the actions, and `apply.rs` dispatches them.
 //! - Channels: state and permission checks (`channel.rs`), `members.rs`, `membership.rs`, join restrictions
 //!   (`admission.rs`), `modes.rs`, `flood_limits.rs`, channels declared in the settings (`declared.rs`),
-//!   `registrations.rs` and `archives.rs` with their tables in `registry.rs`, members who lost their connection
-//!   (`absences.rs`), and ranks that depend on the identity provider (`provider_ranks.rs`).
+//!   `registrations.rs` and `archives.rs` with their tables in `registry.rs`, and members who lost their connection
+//!   (`absences.rs`).
+//! - Granting and revoking rights: `access_lists.rs`, `kicks.rs`, what a member's rights depend on (`right_sources.rs`),
+//!   and how they end (`member_sync.rs`, or below feature level 8 `provider_ranks.rs`).
 //! - Accounts: the account of each user (`user_accounts.rs`), and the channels of each account
 //!   (`account_channels.rs`).
 //! - Messages: sending and deduplication (`messages.rs`), webhooks (`hooks.rs`), `redaction.rs`, and
 //!   `history/mod.rs`.
 
 mod absences;
+mod access_lists;
 mod account_channels;
 pub mod action;
 mod admission;
@@ -26,7 +29,9 @@ mod direct_message_copies;
 mod flood_limits;
 pub mod history;
 mod hooks;
+mod kicks;
 mod legacy_snapshot;
+mod member_sync;
 mod members;
 mod membership;
 mod messages;
@@ -37,6 +42,7 @@ mod redaction;
 mod registrations;
 mod registry;
 mod retained_channels;
+mod right_sources;
 mod sender_sessions;
 mod snapshot;
 mod user_accounts;
@@ -59,10 +65,12 @@ use self::{
     history::{ConversationKey, History, LegacyHistory, Tail},
     hooks::Hooks,
     registry::Registry,
+    right_sources::RightSources,
     sender_sessions::Participant,
     user_accounts::UserAccounts,
 };
 pub use self::{
+    access_lists::AccessList,
     archives::{Archive, ArchiveReader, MAX_ARCHIVED_CHANNELS},
     channel::{Channel, LARGE_CHANNEL_THRESHOLD, ListEntry, Member, Topic},
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
@@ -101,6 +109,7 @@ struct Tables {
     /// retained for a while, in case the members rejoin.
     absences: Absences,
     registry: Registry,
+    right_sources: RightSources,
     /// The IP address and account name of each user, as of the user's latest JOIN.
     identities: SharedMap<UserId, Identity>,
     /// Users who left the room while signed in to an account. Their direct messages are retained.

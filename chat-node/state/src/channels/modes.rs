@@ -8,7 +8,7 @@ use crate::{
     channels::{Authority, Channel, ChannelShard, ListEntry},
     command::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     event::EventKind,
-    ids::{ChannelId, UserId},
+    ids::{AccountNumber, ChannelId, PersonId, UserId},
     names::{Mask, is_valid_key},
     outcome::Refusal,
     settings::Limits,
@@ -23,6 +23,10 @@ struct ModeContext<'a> {
     by: &'a Arc<str>,
     user: UserId,
     rank: Option<MemberRank>,
+    /// The user's highest rank that does not depend on server operator status.
+    unprivileged_rank: Option<MemberRank>,
+    /// The user's highest rank that depends neither on that status nor on the account's rank.
+    independent_rank: Option<MemberRank>,
     at_ms: u64,
     limits: Limits,
     level: FeatureLevel,
@@ -50,10 +54,15 @@ impl ChannelShard {
             Authority::ServerOperator => Some(MemberRank::Founder),
             Authority::Member => found.require_member(user)?.highest_prefix(),
         };
+        let member = found.member(user);
+        let sources = self.tables.right_sources.get(channel, user);
         let context = ModeContext {
             by: prefix,
             user,
             rank,
+            unprivileged_rank: member
+                .and_then(|member| member.ranks.without(sources.from_server_operator).highest()),
+            independent_rank: member.and_then(|member| sources.independent_rank(member)),
             at_ms: self.state.common.time_ms,
             limits: self.state.common.settings.limits,
             level: self.state.common.level,
@@ -61,9 +70,14 @@ impl ChannelShard {
         let mut effective = Vec::new();
         let mut refused = None;
         for change in changes {
-            let allowed = self.require_channel(channel)?.check_mode_permission(change, &context);
+            let allowed = self.check_mode_permission(self.require_channel(channel)?, change, &context);
             let outcome = allowed.and_then(|()| match change {
                 ModeChange::Flood { limit } => self.set_flood_limit(channel, *limit),
+                &ModeChange::Member { prefix, user, set, .. }
+                    if context.level.supports(Feature::AccountRanks) =>
+                {
+                    self.change_rank(channel, (user, prefix), set, &context).map(|()| change.clone())
+                }
                 change => self.channel_mut(channel).apply_mode_change(change, &context),
             });
             match outcome {
@@ -81,6 +95,92 @@ impl ChannelShard {
             prefix: Arc::clone(prefix),
             changes: effective,
         })
+    }
+
+    /// Checks that the user's rank is high enough for a mode change.
+    fn check_mode_permission(
+        &self,
+        channel: &Channel,
+        change: &ModeChange,
+        context: &ModeContext<'_>,
+    ) -> Result<(), Refusal> {
+        let ModeContext { user, rank, level, .. } = *context;
+        let needed = match change {
+            ModeChange::Flag { .. }
+            | ModeChange::Key { .. }
+            | ModeChange::Limit { .. }
+            | ModeChange::Flood { .. } => MemberRank::Operator,
+            ModeChange::List { .. } => MemberRank::HalfOperator,
+            // Members may always give up their own rank.
+            ModeChange::Member { prefix, user: own, set: false, .. }
+                if self.is_same_person(*own, user) && level.supports(Feature::ExtendedRanks) =>
+            {
+                *prefix
+            }
+            ModeChange::Member { prefix, .. } => prefix.min_rank_to_grant(),
+        };
+        if rank < Some(needed) {
+            return Err(Refusal::NotOperator);
+        }
+        let &ModeChange::Member { user: target, set: false, .. } = change else { return Ok(()) };
+        let target_rank = match self.rank_sharing_account(target) {
+            Some(account) => self.highest_member_rank(channel, account),
+            None => channel.rank(target),
+        };
+        let is_allowed =
+            self.is_same_person(target, user) || rank.is_some_and(|rank| rank.can_remove(target_rank));
+        if is_allowed { Ok(()) } else { Err(Refusal::HigherRank) }
+    }
+
+    /// Returns the user's account, if the feature level judges ranks by account.
+    fn rank_sharing_account(&self, user: UserId) -> Option<AccountNumber> {
+        self.known_account_of(user).filter(|_| self.level().supports(Feature::AccountRanks))
+    }
+
+    fn is_same_person(&self, one: UserId, other: UserId) -> bool {
+        let person = |user| PersonId::new(user, self.rank_sharing_account(user));
+        person(one) == person(other)
+    }
+
+    /// Returns the highest rank among the members who are signed in to `account`.
+    pub(super) fn highest_member_rank(
+        &self,
+        channel: &Channel,
+        account: AccountNumber,
+    ) -> Option<MemberRank> {
+        let members =
+            channel.members.with_rank().filter(|(user, _)| self.known_account_of(*user) == Some(account));
+        members.filter_map(|(_, member)| member.highest_prefix()).max()
+    }
+
+    /// Gives or removes a rank, and records its source.
+    ///
+    /// A rank that users give to their own account inherits the source of their permission to give it. Otherwise, `-o+o`
+    /// would make any operator permanent.
+    fn change_rank(
+        &mut self,
+        channel: ChannelId,
+        (target, rank): (UserId, MemberRank),
+        set: bool,
+        context: &ModeContext<'_>,
+    ) -> Result<(), Refusal> {
+        let needed = Some(rank.min_rank_to_grant());
+        let is_dependent =
+            set && self.is_same_person(target, context.user) && context.independent_rank < needed;
+        let needs_server_operator = is_dependent && context.unprivileged_rank < needed;
+        if needs_server_operator && target != context.user {
+            // Server operator status belongs to one user, so another user's rank cannot depend on it.
+            return Err(Refusal::NotOperator);
+        }
+        if !set && let Some(account) = self.known_account_of(target) {
+            self.tables.absences.remove_saved_ranks(channel, account, &[rank]);
+        }
+        self.channel_mut(channel).set_prefix(target, rank, set)?;
+        let mut sources = self.tables.right_sources.get(channel, target);
+        sources.from_account.set(rank, is_dependent && !needs_server_operator);
+        sources.from_server_operator.set(rank, needs_server_operator);
+        self.tables.right_sources.set(channel, target, sources);
+        Ok(())
     }
 
     fn set_flood_limit(
@@ -144,36 +244,6 @@ impl ChannelShard {
 }
 
 impl Channel {
-    /// Checks that the user's rank is high enough for a mode change.
-    fn check_mode_permission(&self, change: &ModeChange, context: &ModeContext<'_>) -> Result<(), Refusal> {
-        let ModeContext { user, rank, level, .. } = *context;
-        let needed = match change {
-            ModeChange::Flag { .. }
-            | ModeChange::Key { .. }
-            | ModeChange::Limit { .. }
-            | ModeChange::Flood { .. } => MemberRank::Operator,
-            ModeChange::List { .. } => MemberRank::HalfOperator,
-            // Members may always give up their own rank.
-            ModeChange::Member { prefix, user: own, set: false, .. }
-                if *own == user && level.supports(Feature::ExtendedRanks) =>
-            {
-                *prefix
-            }
-            ModeChange::Member { prefix, .. } => prefix.min_rank_to_grant(),
-        };
-        if rank < Some(needed) {
-            return Err(Refusal::NotOperator);
-        }
-        match change {
-            ModeChange::Member { user: other, set: false, .. }
-                if !self.can_remove(rank, *other) && *other != user =>
-            {
-                Err(Refusal::HigherRank)
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Applies one mode change, and returns the change as it took effect.
     fn apply_mode_change(
         &mut self,

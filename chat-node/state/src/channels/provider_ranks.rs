@@ -1,9 +1,11 @@
-//! Channel operator ranks that depend on the identity provider.
+//! Channel operator ranks that depend on the identity provider, below feature level 8.
 //!
 //! The server revokes such a rank while the member's account is not entitled to it. Once a channel operator
 //! grants or removes the rank explicitly, the identity provider no longer controls it.
 
 use std::sync::Arc;
+
+use chat_features::Feature;
 
 use crate::{
     channels::ChannelShard,
@@ -21,6 +23,9 @@ impl ChannelShard {
         set: bool,
         by: &Arc<str>,
     ) -> Result<EventKind, Refusal> {
+        if self.level().supports(Feature::AccountRanks) {
+            return Err(Refusal::NoChange);
+        }
         let prefix = MemberRank::Operator;
         let mut member = *self.require_channel(channel)?.member(user).ok_or(Refusal::UserNotInChannel)?;
         let is_unchanged = member.has(prefix) == set;

@@ -3,17 +3,14 @@
 //! An ordinary registration ends when the founder's account is deleted. The registration of a *kept* channel
 //! lasts until the founder or a server operator drops it.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channels::{Authority, ChannelShard},
+    channels::{AccessList, Authority, ChannelShard},
     command::{AccountId, MemberRank},
     directory::Directory,
     event::EventKind,
     ids::{ChannelId, Position, UserId},
-    names::folded,
     outcome::Refusal,
 };
 
@@ -29,8 +26,7 @@ pub struct Registration {
     ///
     /// A node that has not reached this position must not conclude that the account was deleted.
     founder_seen: Position,
-    /// The access list: accounts other than the founder and their ranks, keyed by case-folded account name.
-    access: BTreeMap<String, (AccountId, MemberRank)>,
+    pub(super) access: AccessList,
 }
 
 impl Registration {
@@ -39,13 +35,7 @@ impl Registration {
         if self.founder == *account {
             return Some(MemberRank::Founder);
         }
-        let (listed, rank) = self.access.get(&folded(&account.name))?;
-        (listed == account).then_some(*rank)
-    }
-
-    /// Returns the account names and ranks in the access list, excluding the founder.
-    pub fn access(&self) -> impl ExactSizeIterator<Item = (&str, MemberRank)> {
-        self.access.values().map(|(account, rank)| (&*account.name, *rank))
+        self.access.rank_of(account)
     }
 }
 
@@ -111,7 +101,7 @@ impl ChannelShard {
             founder: founder.clone(),
             registered_at_ms: self.time_ms(),
             founder_seen,
-            access: BTreeMap::new(),
+            access: AccessList::default(),
         };
         self.tables.registry.register(channel, registration);
     }
@@ -148,43 +138,24 @@ impl ChannelShard {
         let registration = self.tables.registry.registration_mut(channel).ok_or(Refusal::NoChange)?;
         registration.check_founder(by, authority)?;
         registration.founder = to.clone();
-        registration.access.remove(&folded(&to.name));
+        registration.access.set(to, None);
         self.tables.registry.keep(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }
 
-    pub(super) fn set_access(
-        &mut self,
-        channel: ChannelId,
-        by: &AccountId,
-        account: &AccountId,
-        rank: Option<MemberRank>,
-        authority: Authority,
-    ) -> Result<EventKind, Refusal> {
-        let max_entries = usize::from(self.settings().limits.list_entries);
-        let found = self.tables.registry.registration_mut(channel).ok_or(Refusal::NoChange)?;
-        found.check_founder(by, authority)?;
-        let name = folded(&account.name);
-        let has_changed = match rank {
-            Some(_) if !found.access.contains_key(&name) && found.access.len() >= max_entries => {
-                return Err(Refusal::ListFull);
-            }
-            Some(rank) => {
-                let entry = (account.clone(), rank);
-                found.access.insert(name, entry.clone()) != Some(entry)
-            }
-            None => found.access.remove(&name).is_some(),
-        };
-        if has_changed { Ok(EventKind::RegistrationChanged { channel }) } else { Err(Refusal::NoChange) }
-    }
-
     pub(super) fn unregister(
         &mut self,
+        (user, by): (UserId, &AccountId),
         channel: ChannelId,
-        by: &AccountId,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         self.registration(channel).ok_or(Refusal::NoChange)?.check_founder(by, authority)?;
+        // A founder who makes the channel temporary stays in charge of it, and can register it again.
+        let is_founder =
+            self.tables.right_sources.get(channel, user).account_rank == Some(MemberRank::Founder);
+        if is_founder && self.channel(channel).is_some_and(|found| found.declared_topic.is_none()) {
+            self.tables.right_sources.remove(channel, user);
+        }
         self.remove_registration(channel)
     }
 

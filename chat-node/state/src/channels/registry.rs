@@ -1,4 +1,4 @@
-//! The tables of registered, kept and archived channels.
+//! The tables of registered, kept and archived channels, and of access lists.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,13 +6,15 @@ use std::{
 };
 
 use crate::{
-    channels::{Archive, Registration},
+    channels::{AccessList, Archive, Registration},
+    command::{AccountId, MemberRank},
     ids::{AccountNumber, ChannelId, PersonId, UserId},
     shared_map::SharedMap,
     snapshot::RestoreError,
 };
 
 type Registrations = BTreeMap<ChannelId, Arc<Registration>>;
+type AccessLists = BTreeMap<ChannelId, Arc<AccessList>>;
 type Archives = SharedMap<ChannelId, Arc<Archive>>;
 
 /// The registered channels of a shard. Ensures that every archived channel is kept, and that every kept channel is
@@ -23,6 +25,8 @@ pub(super) struct Registry {
     /// The channels whose registration outlives the founder's account.
     kept: BTreeSet<ChannelId>,
     archives: Archives,
+    /// The non-empty access lists of channels without a registration. These channels are or were declared.
+    unregistered_lists: AccessLists,
     /// The archives that list each guest as a former member. Derived from `archives`, and not stored.
     archives_by_guest: SharedMap<(UserId, ChannelId)>,
 }
@@ -33,6 +37,7 @@ impl Registry {
         registrations: Registrations,
         kept: BTreeSet<ChannelId>,
         archives: Archives,
+        unregistered_lists: AccessLists,
     ) -> Result<Self, RestoreError> {
         let is_consistent = kept.iter().all(|channel| registrations.contains_key(channel))
             && archives.keys().all(|channel| kept.contains(channel));
@@ -42,7 +47,7 @@ impl Registry {
         let guests =
             archives.iter().flat_map(|(channel, archive)| archive.guests().map(|guest| (guest, *channel)));
         let archives_by_guest = guests.map(|key| (key, ())).collect();
-        Ok(Self { registrations, kept, archives, archives_by_guest })
+        Ok(Self { registrations, kept, archives, unregistered_lists, archives_by_guest })
     }
 
     pub(super) fn registrations(&self) -> &Registrations {
@@ -57,12 +62,40 @@ impl Registry {
         &self.archives
     }
 
+    pub(super) fn unregistered_lists(&self) -> &AccessLists {
+        &self.unregistered_lists
+    }
+
+    pub(super) fn access_list(&self, channel: ChannelId) -> Option<&AccessList> {
+        match self.registrations.get(&channel) {
+            Some(registration) => Some(&registration.access),
+            None => self.unregistered_lists.get(&channel).map(|list| &**list),
+        }
+    }
+
+    /// Sets the account's entry in the access list, or removes the entry if `rank` is `None`.
+    pub(super) fn set_access(&mut self, channel: ChannelId, account: &AccountId, rank: Option<MemberRank>) {
+        if let Some(registration) = self.registration_mut(channel) {
+            return registration.access.set(account, rank);
+        }
+        let list = Arc::make_mut(self.unregistered_lists.entry(channel).or_default());
+        list.set(account, rank);
+        if list.is_empty() {
+            self.unregistered_lists.remove(&channel);
+        }
+    }
+
     /// Returns the number of registered channels that are not archived.
     pub(super) fn open_count(&self) -> usize {
         self.registrations.len() - self.archives.len()
     }
 
-    pub(super) fn register(&mut self, channel: ChannelId, registration: Registration) {
+    /// Registers a channel. The registration takes over the channel's existing access list.
+    pub(super) fn register(&mut self, channel: ChannelId, mut registration: Registration) {
+        if let Some(list) = self.unregistered_lists.remove(&channel) {
+            registration.access = Arc::unwrap_or_clone(list);
+            registration.access.set(&registration.founder, None);
+        }
         self.registrations.insert(channel, Arc::new(registration));
     }
 
@@ -97,6 +130,7 @@ impl Registry {
         self.reopen(channel);
         self.kept.remove(&channel);
         self.registrations.remove(&channel);
+        self.unregistered_lists.remove(&channel);
     }
 
     /// Removes a guest from the former members of all archives. If the guest has signed in, the account `heir` takes

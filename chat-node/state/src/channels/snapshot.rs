@@ -172,6 +172,12 @@ impl Snapshot {
         if self.level().supports(Feature::ArchivedChannels) {
             encode_extension(&mut bytes, self.tables.registry.archives());
         }
+        if self.level().supports(Feature::AccountRanks) {
+            encode_extension(
+                &mut bytes,
+                &(&self.tables.right_sources, self.tables.registry.unregistered_lists()),
+            );
+        }
         bytes
     }
 
@@ -290,7 +296,10 @@ impl ChannelShard {
         tables.last_evicted_presence =
             decode_extension(level.supports(Feature::SeparatePresenceGaps), &mut added)?;
         let archives = decode_extension(level.supports(Feature::ArchivedChannels), &mut added)?;
-        tables.registry = Registry::restore(registrations, kept_channels, archives)?;
+        let access_lists;
+        (tables.right_sources, access_lists) =
+            decode_extension(level.supports(Feature::AccountRanks), &mut added)?;
+        tables.registry = Registry::restore(registrations, kept_channels, archives, access_lists)?;
         let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
         let indexes = Indexes::build(&state, &history);
         if indexes.channels_by_name.len() != state.channels.len() {

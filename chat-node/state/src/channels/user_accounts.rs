@@ -114,7 +114,10 @@ impl ChannelShard {
         if !is_new || self.is_account_deleted(account) || !self.state.participants.contains_key(&user) {
             return Err(Refusal::NoChange);
         }
-        self.tables.user_accounts.accounts.insert(user, account);
+        if self.tables.user_accounts.accounts.insert(user, account).is_some() {
+            // The previous account was deleted, and this shard has not been notified yet.
+            self.require_readmission(user);
+        }
         self.tables.registry.remove_former_guest(user, Some(account));
         for channel in self.channels_of(user).collect::<Vec<_>>() {
             self.copy_membership_to_account(account, user, channel);
@@ -193,7 +196,11 @@ impl ChannelShard {
             .user_accounts
             .deleted_accounts
             .insert(account, AccountDeletion { at_ms, is_erased: ended.users_to_erase.is_some() });
-        self.tables.user_accounts.accounts.retain(|_, of| *of != account);
+        let signed_in = self.tables.user_accounts.accounts.iter().filter(|(_, of)| **of == account);
+        for user in signed_in.map(|(user, _)| *user).collect::<Vec<_>>() {
+            self.tables.user_accounts.accounts.remove(&user);
+            self.require_readmission(user);
+        }
         self.revoke_account_access(account, ended);
         let Some(users) = &ended.users_to_erase else { return Ok(EventKind::Noted) };
         let users = users.iter().copied().chain(self.former_guests_of(account)).collect();

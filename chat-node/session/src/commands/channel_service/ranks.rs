@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use chat_features::Feature;
-use chat_protocol::casemap;
 use chat_state::{
-    channels::action::{ServerAction, UserAction},
+    channels::{
+        AccessList,
+        action::{ServerAction, UserAction},
+    },
     command::{AccountId, Command, MemberRank},
-    directory::AccountKind,
+    directory::{Account, AccountKind},
     ids::UserId,
 };
 
@@ -50,26 +52,39 @@ pub(super) fn promote_member(
     if found.and_then(|channel| channel.member(user)).is_none() {
         return Err(format!("{} is not in {name}.", cx.room.replicas.nick_or(user, "")));
     }
-    if cx.check_writable(Service::ChanServ.name()) {
-        cx.propose_untracked(
-            context.channel.id.shard,
-            None,
-            grant_rank_command(cx.room, user, context.channel, rank),
-        );
+    let channel = context.channel.id;
+    let is_own_account = user == own || cx.room.replicas.other_users_of_account(own).contains(&user);
+    // A rank for the requester's own account must end with the account's rank.
+    let command = if is_own_account && cx.room.has_account_ranks(channel.shard) {
+        cx.room.member_sync_command(channel, user, Some(rank))
+    } else {
+        Some(grant_rank_command(cx.room, user, context.channel, rank))
+    };
+    if cx.check_writable(Service::ChanServ.name())
+        && let Some(command) = command
+    {
+        cx.propose_untracked(channel.shard, None, command);
     }
     Ok(())
 }
 
 pub(super) fn list_access(cx: &mut CommandContext<'_>, context: &ChanServContext<'_>) -> Result<(), String> {
-    let registration = find_registration(cx.room, context.channel)?;
-    let has_access = context.account.as_ref().is_some_and(|own| registration.rank_of(own).is_some());
+    let list = find_access_list(cx.room, context.channel)?;
+    let name = &context.channel.name;
+    let has_access = cx.room.rank_of_account(cx.identity.user, context.channel).is_some()
+        || editor_rank(cx, context).is_some();
     if !has_access && !cx.room.is_server_operator(cx.identity.user) {
-        return Err(format!("Only those who have access to {} can see the list.", context.channel.name));
+        return Err(format!("Only those who have access to {name} can see the list."));
     }
-    let mut lines = vec![format!("{}: founder", registration.founder.name)];
-    lines.extend(registration.access().map(|(account, rank)| format!("{account}: {}", rank_name(rank))));
-    for line in lines {
-        cx.notice_from(Service::ChanServ, &line);
+    let founder = find_registration(cx.room, context.channel)
+        .ok()
+        .map(|found| (&*found.founder.name, MemberRank::Founder));
+    let mut entries = founder.into_iter().chain(list.iter()).peekable();
+    if entries.peek().is_none() {
+        return Err(format!("The access list of {name} is empty."));
+    }
+    for (account, rank) in entries {
+        cx.notice_from(Service::ChanServ, &format!("{account}: {}", rank_name(rank)));
     }
     Ok(())
 }
@@ -81,7 +96,15 @@ pub(super) fn change_access(
     account: &str,
     rank: &[&str],
 ) -> Result<(), String> {
-    let by = require_founder(cx, context)?;
+    let list = find_access_list(cx.room, context.channel)?;
+    let has_account_ranks = cx.room.has_account_ranks(context.channel.id.shard);
+    let founder = require_founder(cx, context);
+    let is_unrestricted = founder.is_ok() || cx.room.is_server_operator(cx.identity.user);
+    let by = if has_account_ranks {
+        context.account.clone().unwrap_or_else(|| unknown_account(""))
+    } else {
+        founder?
+    };
     let name = &context.channel.name;
     let found = cx.room.replicas.directory().account(account);
     let rank = match (&*change.to_ascii_uppercase(), rank) {
@@ -94,11 +117,15 @@ pub(super) fn change_access(
     let account = match found {
         Some(account) => account.id(),
         None if rank.is_some() => return Err(format!("There is no account {account}.")),
-        None => AccountId { name: account.into(), registered_at_ms: 0 },
+        None => unknown_account(account),
     };
-    let listed = find_registration(cx.room, context.channel)?
-        .access()
-        .find(|(listed, _)| casemap::eq_ignore_case(listed, &account.name));
+    let listed = list.rank_of_name(&account.name);
+    if !is_unrestricted {
+        check_operator_may_edit(cx, context, found, rank.max(listed))?;
+        if rank.is_some() && account == by {
+            return Err(format!("You cannot add yourself to the list of {name}. Ask another operator."));
+        }
+    }
     if rank.is_none() && listed.is_none() {
         return Err(format!("{} is not in the list.", account.name));
     }
@@ -106,11 +133,52 @@ pub(super) fn change_access(
         cx.charge_storage_quota(StoredItem::AccessEntry)?;
     }
     let done = match rank {
+        Some(rank) if has_account_ranks => {
+            format!("{} now has the rank {} in {name}.", account.name, rank_name(rank))
+        }
         Some(rank) => format!("{} becomes {} when joining {name}.", account.name, rank_name(rank)),
         None => format!("{} is removed from the list of {name}.", account.name),
     };
     let action = UserAction::SetAccess { channel: context.channel.id, by: &by, account: &account, rank };
     change_registration(cx, context, action, done);
+    Ok(())
+}
+
+/// Returns an ID that no account has. It stands for a guest, or for a deleted account called `name`.
+fn unknown_account(name: &str) -> AccountId {
+    AccountId { name: name.into(), registered_at_ms: 0 }
+}
+
+fn find_access_list<'a>(room: &'a RoomView, channel: &ChannelRef) -> Result<&'a AccessList, String> {
+    let list = room.replicas.shard(channel.id.shard).access_list(channel.id);
+    list.ok_or_else(|| format!("{} is not registered.", channel.name))
+}
+
+fn editor_rank(cx: &CommandContext<'_>, context: &ChanServContext<'_>) -> Option<MemberRank> {
+    let shard = cx.room.replicas.shard(context.channel.id.shard);
+    shard.access_editor_rank(shard.channel(context.channel.id)?, cx.identity.user, context.account.as_ref())
+}
+
+/// Checks that a requester who is not the founder may add or remove an entry with `rank` for the account `target`.
+fn check_operator_may_edit(
+    cx: &CommandContext<'_>,
+    context: &ChanServContext<'_>,
+    target: Option<&Account>,
+    rank: Option<MemberRank>,
+) -> Result<(), String> {
+    let ChannelRef { id, name } = context.channel;
+    let own_rank = editor_rank(cx, context)
+        .ok_or_else(|| format!("Only an operator in {name} can change its access list."))?;
+    if rank > Some(MemberRank::Operator) {
+        return Err(format!("Only the founder of {name} or a server operator can add and remove admins."));
+    }
+    let shard = cx.room.replicas.shard(id.shard);
+    if let Some(target) = target.and_then(|account| cx.room.channel_account(account, name))
+        && let Some(channel) = shard.channel(*id)
+        && !own_rank.can_remove(shard.highest_rank_of(channel, &target))
+    {
+        return Err(format!("{} has a higher rank than you in {name}.", target.id.name));
+    }
     Ok(())
 }
 
@@ -121,6 +189,7 @@ fn grant_rank_command(room: &RoomView, user: UserId, channel: &ChannelRef, rank:
     let by = &Arc::from(&*room.config.server_name);
     let is_lent = rank == MemberRank::Operator
         && level.supports(Feature::SignInRules)
+        && !level.supports(Feature::AccountRanks)
         && room.replicas.directory().account_of(user).is_some_and(|account| {
             account.kind == AccountKind::Identified
                 && room.is_configured_channel_operator(account, &channel.name)
@@ -154,13 +223,19 @@ fn rank_name(rank: MemberRank) -> &'static str {
 }
 
 /// Grants a channel member the rank (such as operator or voice) that they are entitled to, if they lack
-/// it.
+/// it. With account ranks, also revokes the rights whose source has ended.
 pub(crate) fn grant_entitled_rank(
     room: &RoomView,
     proposals: &mut ProposalQueue,
     user: UserId,
     channel_ref: &ChannelRef,
 ) {
+    if room.has_account_ranks(channel_ref.id.shard) {
+        if let Some(command) = room.member_sync_command(channel_ref.id, user, None) {
+            proposals.push(room, channel_ref.id.shard, None, command);
+        }
+        return;
+    }
     let Some(rank) = entitled_rank(room, user, channel_ref) else { return };
     let found = room.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
     if found.and_then(|channel| channel.member(user)).is_some_and(|member| !member.is_at_least(Some(rank))) {

@@ -231,6 +231,15 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             }
             "drain" => room.drain(),
             "keep" => room.move_clients(number()? as usize),
+            "declare" => {
+                let mut words = rest.split(' ').map(str::to_owned);
+                let name = words.next().ok_or("`@declare <channel> [<operator>...]`")?;
+                room.settings.channels.retain(|channel| channel.name != name);
+                room.settings.channels.push(DeclaredChannel { name: name.clone(), topic: String::new() });
+                room.reconfigure(|config| {
+                    config.channel_operators.insert(name, words.collect());
+                });
+            }
             "hang-up" => room.worker.mark_hung_up(connection_id(client.ok_or("there is no such client")?)),
             "too-long" => room.send_too_long(connection_id(client.ok_or("there is no such client")?)),
             _ => return Err("unknown step".into()),

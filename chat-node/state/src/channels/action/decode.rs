@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     channels::CopyCursor,
-    command::{ChannelCommand as Stored, Command},
+    command::{ChannelAccount, ChannelCommand as Stored, Command},
     compatibility::quit_cause,
 };
 
@@ -59,18 +59,8 @@ impl<'a> ChannelAction<'a> {
                 prefix: &message.prefix,
                 record: Some(message),
             }),
-            Stored::Kick { channel, target, target_nick, reason, prefix } => {
-                by_member(UserAction::Kick(Kick {
-                    channel: *channel,
-                    target: *target,
-                    target_nick,
-                    reason,
-                    prefix,
-                }))
-            }
-            &Stored::KickAccount { channel, account } => {
-                by_member(UserAction::KickAbsent { channel, account })
-            }
+            Stored::Kick { .. } | Stored::KickAccount { .. } => by_member(decode_kick(command, None)?),
+            Stored::KickWithAccount { account, kick } => by_member(decode_kick(kick, Some(account))?),
             Stored::Mode { channel, changes, prefix } => {
                 by_member(UserAction::Mode { channel: *channel, changes, prefix })
             }
@@ -139,6 +129,7 @@ impl<'a> ChannelAction<'a> {
             &Stored::SetProviderRank { channel, user, ref nick, set, ref by } => {
                 Self::Server(ServerAction::SetProviderRank { channel, user, nick, set, by })
             }
+            Stored::SyncMember(sync) => Self::Server(ServerAction::SyncMember(sync)),
             &Stored::SetModes { channel, ref flags, ref key, flood, ref by } => {
                 Self::Server(ServerAction::SetModes { channel, flags, key: key.as_deref(), flood, by })
             }
@@ -188,6 +179,21 @@ fn decode_join(command: &Stored) -> Option<Join<'_>> {
     };
     let Stored::Join { name, key, prefix, real_name } = command else { return None };
     Some(Join { name, key: key.as_deref(), prefix, real_name, identity, entrant: None, founder: None })
+}
+
+fn decode_kick<'a>(
+    command: &'a Stored,
+    target_account: Option<&'a ChannelAccount>,
+) -> Option<UserAction<'a>> {
+    match *command {
+        Stored::Kick { channel, target, ref target_nick, ref reason, ref prefix } => {
+            Some(UserAction::Kick(Kick { channel, target, target_nick, target_account, reason, prefix }))
+        }
+        Stored::KickAccount { channel, account } => {
+            Some(UserAction::KickAbsent { channel, account, details: target_account })
+        }
+        _ => None,
+    }
 }
 
 fn decode_redact(command: &Stored) -> Option<Redact<'_>> {

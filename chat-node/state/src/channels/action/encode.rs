@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     channels::CopyCursor,
-    command::{ChannelCommand as Stored, Command},
+    command::{ChannelAccount, ChannelCommand as Stored, Command},
 };
 
 impl UserAction<'_> {
@@ -34,14 +34,19 @@ impl UserAction<'_> {
             Self::SetTopic { channel, topic, prefix, .. } => {
                 Stored::Topic { channel, topic: topic.to_owned(), prefix: Arc::clone(prefix) }
             }
-            Self::Kick(Kick { channel, target, target_nick, reason, prefix }) => Stored::Kick {
-                channel,
-                target,
-                target_nick: target_nick.to_owned(),
-                reason: reason.to_owned(),
-                prefix: Arc::clone(prefix),
-            },
-            Self::KickAbsent { channel, account } => Stored::KickAccount { channel, account },
+            Self::Kick(Kick { channel, target, target_nick, target_account, reason, prefix }) => {
+                let kick = Stored::Kick {
+                    channel,
+                    target,
+                    target_nick: target_nick.to_owned(),
+                    reason: reason.to_owned(),
+                    prefix: Arc::clone(prefix),
+                };
+                wrap_kick(kick, target_account, level)
+            }
+            Self::KickAbsent { channel, account, details } => {
+                wrap_kick(Stored::KickAccount { channel, account }, details, level)
+            }
             Self::Mode { channel, changes, prefix } => {
                 Stored::Mode { channel, changes: changes.to_vec(), prefix: Arc::clone(prefix) }
             }
@@ -90,6 +95,7 @@ impl ServerAction<'_> {
             Self::SetProviderRank { channel, user, nick, set, by } => {
                 Stored::SetProviderRank { channel, user, nick: nick.to_owned(), set, by: Arc::clone(by) }
             }
+            Self::SyncMember(sync) => Stored::SyncMember(Box::new(sync.clone())),
             Self::SetModes { channel, flags, key, flood, by } => Stored::SetModes {
                 channel,
                 flags: flags.to_vec(),
@@ -128,6 +134,13 @@ fn encode_join(join: Join<'_>, level: FeatureLevel) -> Stored {
     match founder {
         Some(founder) => Stored::JoinAndKeep { founder: founder.clone(), entrant, join },
         None => Stored::JoinAsAccount { entrant, join },
+    }
+}
+
+fn wrap_kick(kick: Stored, account: Option<&ChannelAccount>, level: FeatureLevel) -> Stored {
+    match account.filter(|_| level.supports(Feature::AccountKicks)) {
+        Some(account) => Stored::KickWithAccount { account: account.clone(), kick: Box::new(kick) },
+        None => kick,
     }
 }
 

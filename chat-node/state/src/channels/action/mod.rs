@@ -15,8 +15,8 @@ use crate::{
         history::{ConversationKey, MessageStamp},
     },
     command::{
-        AccountId, ActingAccount, ChannelFlag, DeletedAccount, FloodLimit, HookMessage, Identity, Invitee,
-        JoiningAccount, MemberRank, Message, ModeChange, QuitCause, Target,
+        AccountId, ActingAccount, ChannelAccount, ChannelFlag, DeletedAccount, FloodLimit, HookMessage,
+        Identity, Invitee, JoiningAccount, MemberRank, MemberSync, Message, ModeChange, QuitCause, Target,
     },
     ids::{AccountNumber, ChannelId, Position, SessionId, ShardId, UserId},
 };
@@ -61,10 +61,12 @@ pub enum UserAction<'a> {
         record: Option<&'a Arc<Message>>,
     },
     Kick(Kick<'a>),
-    /// Revokes the access of an account that has no user in the channel.
+    /// Revokes the access of an account that has no user in the channel. `details` is like
+    /// [`Kick::target_account`].
     KickAbsent {
         channel: ChannelId,
         account: AccountNumber,
+        details: Option<&'a ChannelAccount>,
     },
     Mode {
         channel: ChannelId,
@@ -142,6 +144,7 @@ pub enum ServerAction<'a> {
         set: bool,
         by: &'a Arc<str>,
     },
+    SyncMember(&'a MemberSync),
     SetModes {
         channel: ChannelId,
         flags: &'a [ChannelFlag],
@@ -197,6 +200,8 @@ pub struct Kick<'a> {
     pub channel: ChannelId,
     pub target: UserId,
     pub target_nick: &'a str,
+    /// If set, the kick applies to this account as a whole.
+    pub target_account: Option<&'a ChannelAccount>,
     pub reason: &'a str,
     pub prefix: &'a Arc<str>,
 }

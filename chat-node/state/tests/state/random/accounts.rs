@@ -15,7 +15,7 @@ use chat_state::{
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
 /// Number of account actions that `run_account_step` supports.
-pub const ACTION_COUNT: u8 = 22;
+pub const ACTION_COUNT: u8 = 25;
 
 fn password(n: usize) -> PasswordKeys {
     let byte = n as u8;
@@ -96,6 +96,7 @@ impl Scenario {
                     .directory_request(client, DirectoryCommand::SetServerOperator { is_operator: true });
                 DirectoryCommand::SetSuspended { account: NICKS[n].into(), is_suspended: kind == 20 }
             }
+            22..=24 => return self.sync_memberships(client, n),
             11 => return self.run_account_cleanup_jobs(client),
             _ => return self.change_registration(client, kind, n),
         };

@@ -44,7 +44,7 @@ impl Scenario {
             Step::Part { .. } => drop(self.room.part(client, channel)),
             Step::Kick { target, .. } => {
                 if let Some(target) = other(target, self) {
-                    self.room.kick(client, channel, target.user);
+                    self.kick(client, channel, target.user);
                 }
             }
             Step::Topic { text, .. } => {

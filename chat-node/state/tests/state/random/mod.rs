@@ -4,6 +4,7 @@
 
 mod accounts;
 mod channel;
+mod channel_rights;
 mod step;
 
 use std::collections::BTreeSet;

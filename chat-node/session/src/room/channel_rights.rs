@@ -1,0 +1,124 @@
+//! Compares the rights of channel members with their sources, and builds the commands that correct them.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use chat_features::Feature;
+use chat_state::{
+    channels::{
+        Channel,
+        action::{ServerAction, UserAction},
+    },
+    command::{ChannelAccount, Command, MemberRank, MemberSync, ModeChange},
+    directory::Account,
+    event::{Event, EventKind},
+    ids::{ChannelId, ShardId, UserId},
+};
+
+use crate::room::RoomView;
+
+impl RoomView {
+    /// Returns whether `shard` records the sources of its members' rights.
+    pub(crate) fn has_account_ranks(&self, shard: ShardId) -> bool {
+        self.replicas.shard(shard).level().supports(Feature::AccountRanks)
+    }
+
+    /// Describes `account` for a command to the channel called `channel`.
+    pub(crate) fn channel_account(&self, account: &Account, channel: &str) -> Option<ChannelAccount> {
+        Some(ChannelAccount {
+            number: self.replicas.directory().account_number(&account.name)?,
+            id: account.id(),
+            is_declared_operator: self.is_configured_channel_operator(account, channel),
+        })
+    }
+
+    /// Returns the command that makes a member's rights match their sources, or `None` if they match already.
+    /// See [`MemberSync::requested_rank`].
+    pub(crate) fn member_sync_command(
+        &self,
+        channel: ChannelId,
+        user: UserId,
+        requested_rank: Option<MemberRank>,
+    ) -> Option<Command> {
+        let directory = self.replicas.directory();
+        let shard = self.replicas.shard(channel.shard);
+        let found = shard.channel(channel)?;
+        if !self.has_account_ranks(channel.shard) {
+            return self.provider_rank_command(found, user);
+        }
+        let sync = MemberSync {
+            channel,
+            user,
+            prefix: Arc::clone(&directory.user(user)?.prefix),
+            account: directory
+                .account_of(user)
+                .and_then(|account| self.channel_account(account, &found.name)),
+            previous_owner_period: directory
+                .named_account_of(user)
+                .and_then(|account| directory.previous_owners_period(&account)),
+            is_server_operator: self.is_server_operator(user),
+            requested_rank,
+            by: Arc::from(&*self.config.server_name),
+        };
+        shard.needs_sync(&sync).then(|| ServerAction::SyncMember(&sync).encode(shard.level()))
+    }
+
+    /// Returns the users whose rights may differ from their sources after `command` caused `event` in a channel shard.
+    ///
+    /// These include the users who gained a right, because its source may have ended while the command was in flight.
+    pub(crate) fn users_to_sync(&self, shard: ShardId, command: &Command, event: &Event) -> BTreeSet<UserId> {
+        match (&event.kind, ServerAction::of(command)) {
+            (_, Some(ServerAction::SyncMember(sync))) => [sync.user].into(),
+            (_, Some(ServerAction::RemoveAccount { .. })) => {
+                self.replicas.shard(shard).users_with_dependent_rights().collect()
+            }
+            (EventKind::Joined { channel, .. }, _) => {
+                let differs = |user: &UserId| self.member_sync_command(*channel, *user, None).is_some();
+                event.actor.into_iter().filter(differs).collect()
+            }
+            (EventKind::ModeChanged { changes, .. }, _) => {
+                let promoted_user = |change: &ModeChange| match change {
+                    ModeChange::Member { user, set: true, .. } => Some(*user),
+                    _ => None,
+                };
+                changes.iter().filter_map(promoted_user).collect()
+            }
+            (EventKind::Kicked { channel, .. } | EventKind::RegistrationChanged { channel }, _) => {
+                self.users_with_changed_access(*channel, command)
+            }
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Returns the users whom a kick, or a change of the channel's registration or access list, may affect.
+    pub(crate) fn users_with_changed_access(
+        &self,
+        channel: ChannelId,
+        command: &Command,
+    ) -> BTreeSet<UserId> {
+        let users_of = |name: &str| self.replicas.directory().users_of_account(name).into_iter();
+        let dependents = self.replicas.shard(channel.shard).members_with_dependent_rights(channel);
+        match UserAction::of(command) {
+            Some(UserAction::SetAccess { account, .. }) => users_of(&account.name).collect(),
+            Some(UserAction::Register { founder, .. } | UserAction::Keep { founder, .. }) => {
+                users_of(&founder.name).collect()
+            }
+            Some(UserAction::Transfer { to, .. }) => dependents.chain(users_of(&to.name)).collect(),
+            _ => dependents.collect(),
+        }
+    }
+
+    /// Without account ranks, only the operator rank of an identity provider's account follows its source.
+    fn provider_rank_command(&self, channel: &Channel, user: UserId) -> Option<Command> {
+        self.config.identity_provider.as_ref()?;
+        let member = channel.member(user).filter(|member| member.has_provider_rank())?;
+        let directory = self.replicas.directory();
+        let set = directory
+            .account_of(user)
+            .is_some_and(|account| self.is_configured_channel_operator(account, &channel.name));
+        let nick = &directory.user(user)?.nick;
+        let by = &Arc::from(&*self.config.server_name);
+        let action = ServerAction::SetProviderRank { channel: channel.id, user, nick, set, by };
+        (set != member.has(MemberRank::Operator))
+            .then(|| action.encode(self.replicas.shard(channel.id.shard).level()))
+    }
+}

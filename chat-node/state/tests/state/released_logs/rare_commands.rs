@@ -16,6 +16,7 @@ use chat_state::{
 use crate::room::{ClientSession, DIRECTORY, Room};
 
 const CHANNEL_SHARD: ShardId = ShardId(1);
+const HOUR_MS: u64 = 3_600_000;
 
 /// Runs the scenario in a room at `level`, which refuses the commands that it does not support.
 pub(super) fn run(level: FeatureLevel) {
@@ -29,7 +30,12 @@ pub(super) fn run(level: FeatureLevel) {
     let ann = room.open(node, "ann");
     run_directory_commands(&mut room, ann);
     run_channel_commands(&mut room, ann);
-    propose_to_all_shards(&mut room, CommonCommand::ForceSnapshot);
+    room.directory_request(ann, DirectoryCommand::SignOutEverywhere);
+    // Removed messages leave the replay buffer after some hours, and expired messages later.
+    for _ in 0..3 {
+        room.now_ms += 7 * HOUR_MS;
+        propose_to_all_shards(&mut room, CommonCommand::ForceSnapshot);
+    }
 }
 
 fn run_directory_commands(room: &mut Room, ann: ClientSession) {
@@ -39,12 +45,16 @@ fn run_directory_commands(room: &mut Room, ann: ClientSession) {
     let account = room.directory.account_number("ann").unwrap_or(AccountNumber(1));
 
     let attestation = Attestation { facts: [Fact([2; 32])].into(), issued_at_s: 1 };
+    let revoke = DirectoryCommand::Provider(ProviderCommand::RevokeServerOperator { user: ann.user });
     for command in [
-        ProviderCommand::Attest { identity, attestation },
-        ProviderCommand::GrantServerOperator { account: "ann".into() },
-        ProviderCommand::RevokeServerOperator { user: ann.user },
+        DirectoryCommand::Provider(ProviderCommand::Attest { identity, attestation }),
+        DirectoryCommand::SetServerOperator { is_operator: true },
+        revoke.clone(),
+        DirectoryCommand::Provider(ProviderCommand::GrantServerOperator { account: "ann".into() }),
+        revoke,
+        DirectoryCommand::Provider(ProviderCommand::GrantServerOperator { account: "ann".into() }),
     ] {
-        room.directory_request(ann, DirectoryCommand::Provider(command));
+        room.directory_request(ann, command);
     }
 
     let endpoint = "https://push.example/1".to_owned();
@@ -79,7 +89,14 @@ fn run_directory_commands(room: &mut Room, ann: ClientSession) {
 
 fn run_channel_commands(room: &mut Room, ann: ClientSession) {
     let channels = vec![DeclaredChannel { name: "#ops".into(), topic: String::new() }];
-    let settings = Settings { revision: 1, channels, ..Settings::default() };
+    let settings = Settings {
+        revision: 1,
+        channels,
+        resume_window_ms: 48 * HOUR_MS,
+        history_max_age_ms: 8 * HOUR_MS,
+        history_max_messages: 2,
+        ..Settings::default()
+    };
     room.settings(ann.node, &settings);
     let channel = room.join(ann, "#ops");
     let archive = ChannelCommand::Archive { channel, account: None, prefix: room.prefix(ann) };

@@ -72,6 +72,7 @@ fn estimate_recipients(
         | PendingKind::Topic { name }
         | PendingKind::Kick { name, .. }
         | PendingKind::Invite { name, .. }
+        | PendingKind::Registration { name, .. }
         | PendingKind::Mode { name } => {
             let (_, name) = split_status_target(name, "~&@%+");
             replicas.find_channel(name).map_or(0, |channel| channel.members.len())

@@ -28,17 +28,17 @@ pub(super) fn run_day(
     let mut friend = connect_with_new_account(node, &bea);
     founder.run([&*format!("JOIN {club}"), &format!("TOPIC {club} :For members")]);
     founder.send_and_wait(&format!("CHANSERV REGISTER {club}"), "you are its founder");
-    // An account gets its channel rank at its next JOIN.
+    // Below feature level 8, an account gets its channel rank only at its next JOIN.
     founder.run([&*format!("PART {club}")]);
     founder.send_and_wait(&format!("JOIN {club}"), &format!("+q {ada}"));
-    founder.send_and_wait(&format!("CHANSERV ACCESS {club} ADD {bea} HALFOP"), &format!("{bea} becomes"));
+    founder.send_and_wait(&format!("CHANSERV ACCESS {club} ADD {bea} HALFOP"), &format!(" :{bea} "));
     friend.send_and_wait(&format!("JOIN {club}"), &format!("+h {bea}"));
     founder.run([&*format!("MODE {club} +a {bea}"), &format!("MODE {club} +Cf 50:60")]);
     founder.run([&*format!("PRIVMSG {club} :welcome"), &format!("PRIVMSG {bea} :between us")]);
     friend.run([&*format!("PRIVMSG {ada} :as always")]);
 
     let mut leaving = connect_with_new_account(node, &cal);
-    founder.send_and_wait(&format!("CHANSERV ACCESS {club} ADD {cal} VOICE"), &format!("{cal} becomes"));
+    founder.send_and_wait(&format!("CHANSERV ACCESS {club} ADD {cal} VOICE"), &format!(" :{cal} "));
     leaving.send_and_wait(&format!("JOIN {club}"), &format!("+v {cal}"));
     leaving.run([&*format!("PRIVMSG {club} :to be erased"), &format!("PRIVMSG {ada} :this, too")]);
     leaving.send_and_wait(&format!("NICKSERV DROP {cal} EVERYTHING"), "is deleted");

@@ -105,7 +105,7 @@ fn register_channels(node: SocketAddr) {
         una.run([&*format!("JOIN {channel}")]);
         una.send_and_wait(&format!("CHANSERV REGISTER {channel}"), "you are its founder");
     }
-    una.send_and_wait("CHANSERV ACCESS #inner ADD vic VOICE", "vic becomes");
+    una.send_and_wait("CHANSERV ACCESS #inner ADD vic VOICE", " :vic ");
     una.run(["MODE #inner +isII ~a:una ~a:vic"]);
     una.quit("");
 }

@@ -224,7 +224,7 @@ async fn retain_marked(shared_state: &SharedState, mut ids: Vec<FileId>) -> Resu
 
 async fn commit(shared_state: &SharedState, command: FileCommand) -> Result<(), String> {
     shared_state.worker_pool.commit_file_command(command).await.map_err(|error| match error {
-        FileCommandError::Unavailable(reason) => reason,
+        FileCommandError::Unavailable(reason) | FileCommandError::Forbidden(reason) => reason,
         // This is unexpected, because the file list accepts the cleanup's commands unconditionally.
         FileCommandError::Refused(refusal) => format!(
             "the room's list of files was not updated (code {refusal:?}). The cleanup will be retried. If this \

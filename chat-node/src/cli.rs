@@ -16,6 +16,7 @@ use contract::{
 
 use crate::{
     accounts::scram_hash,
+    audit,
     backup::{BackupError, create, list, restore, restore_history},
     check::{self, CheckOptions, TlsOptions},
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
@@ -294,7 +295,12 @@ fn run_node(serve: ServeArguments) -> ExitCode {
     };
     logging::init(&config.telemetry);
     let accepted = accept_loss_of.map_or(Ok(()), |file| open_log::accept_loss_of(&file, &config));
-    match accepted.and_then(|()| node::run(&config, file_watch)) {
+    if let Err(error) = audit::start(config.telemetry.format) {
+        return fail(EXIT_FAILURE, &error);
+    }
+    let result = accepted.and_then(|()| node::run(&config, file_watch));
+    audit::flush();
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             fail(if error.is_configuration_error() { EXIT_BAD_CONFIGURATION } else { EXIT_FAILURE }, &error)

@@ -7,7 +7,7 @@
 //!
 //! - `cli.rs` defines the flags and subcommands.
 //! - `config/mod.rs` loads the configuration file.
-//! - `logging.rs` sets up diagnostic logging.
+//! - `logging.rs` sets up diagnostic logging, and `audit/mod.rs` writes the audit log.
 //! - `platform.rs` contains the system calls that differ between Linux and macOS.
 //! - `memory/mod.rs` keeps the process within its memory limit.
 //! - `accounts/mod.rs` and `certificates/mod.rs` load the accounts and certificates that administrators
@@ -19,6 +19,7 @@
 
 mod accounts;
 mod admin;
+mod audit;
 mod backup;
 mod certificates;
 mod check;

@@ -1,4 +1,4 @@
-//! Environment variables, exit codes and error codes of the chat node process.
+//! Environment variables, exit codes, error codes and log output of the chat node process.
 
 /// Environment variable that overrides `log.raft.name`.
 pub const NAME_VARIABLE: &str = "CHAT_NODE_NAME";
@@ -36,3 +36,8 @@ pub const EXIT_BAD_CONFIGURATION: u8 = 2;
 pub const PRIVATE_KEY_ERROR_CODE: &str = "[NeedsPrivateKey]";
 /// Error code in the message of a restore that needs the user to choose a backup or a time, or to discard data.
 pub const RESTORE_CHOICE_ERROR_CODE: &str = "[NeedsRestoreChoice]";
+
+/// Returns whether a line of a node's log, in either format, is an audit event. Such lines contain personal data.
+pub fn is_audit_line(line: &str) -> bool {
+    line.split_whitespace().nth(2) == Some("log=audit") || line.contains(r#","log":"audit","#)
+}

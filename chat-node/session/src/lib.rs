@@ -27,6 +27,7 @@
 //!
 //! Dependencies between the modules point one way. `tests/session/layers.rs` lists their order, and enforces it.
 
+mod audit;
 mod background_jobs;
 mod clients;
 mod close;
@@ -56,6 +57,7 @@ mod token;
 mod types;
 mod worker;
 
+pub use audit::event::{Actor, AuditAction, AuditEvent};
 pub use background_jobs::{BackgroundJobs, DeletionRules, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::error::RequestError;
 use crate::{
     accounts::identity_provider::TokenVerifier,
+    audit,
     listeners::http::decode_header_text,
     worker::{password_hasher::PasswordHasher, pool::WorkerPool},
 };
@@ -53,6 +54,9 @@ impl Authenticator {
             }
             "bearer" => {
                 let user = self.token_verifier.authenticate(owner, value).await.ok_or_else(no_credentials)?;
+                if user.is_err() {
+                    audit::record_failed_sign_in(address, "upload", "invalid-token");
+                }
                 HttpCredentials::ProviderUser(user.map_err(RequestError::Unauthorized)?)
             }
             "chatroom-session" => HttpCredentials::ResumeToken(value),

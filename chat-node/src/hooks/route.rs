@@ -1,6 +1,7 @@
 //! Handles `POST /hooks/TOKEN` on the web ports.
 
 use std::{
+    net::IpAddr,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -27,6 +28,7 @@ use super::{
 };
 use crate::{
     admin::shared_state::SharedState,
+    audit,
     listeners::http::{self, Body},
     worker::hook_posts::HookRequest,
 };
@@ -44,7 +46,11 @@ const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
 /// large bodies cannot hold up ordinary alerts. Each HTTP connection may buffer this much anyway.
 const MAX_SMALL_BODY_BYTES: usize = 16 * 1024;
 
-pub(crate) async fn handle_request(request: Request<Incoming>, shared_state: &SharedState) -> Response<Body> {
+pub(crate) async fn handle_request(
+    request: Request<Incoming>,
+    client: IpAddr,
+    shared_state: &SharedState,
+) -> Response<Body> {
     if request.method() != Method::POST {
         return http::method_not_allowed("POST");
     }
@@ -53,7 +59,10 @@ pub(crate) async fn handle_request(request: Request<Incoming>, shared_state: &Sh
     let hook = head.uri.path().strip_prefix(PATH_PREFIX).and_then(|token| hooks.find_by_token(token));
     let (Ok(outcome) | Err(outcome)) = match &hook {
         Some(hook) => post(hook, &head.headers, &mut body, shared_state).await,
-        None => Err(Outcome::InvalidToken),
+        None => {
+            audit::record_failed_sign_in(client, "webhook", "invalid-token");
+            Err(Outcome::InvalidToken)
+        }
     };
     hooks.count_request(hook.as_ref(), &outcome);
     http::discard_body(body, DISCARD_TIMEOUT);

@@ -246,7 +246,7 @@ async fn respond<C: UpgradableConnection>(
         }
     };
     if request.uri().path().starts_with(contract::hooks::PATH_PREFIX) {
-        let mut response = hooks::route::handle_request(request, &web.shared_state).await;
+        let mut response = hooks::route::handle_request(request, client.address, &web.shared_state).await;
         web::add_security_headers(&mut response);
         return response;
     }

@@ -1,12 +1,12 @@
 //! Performs the TLS handshake for HTTPS connections.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use rustls::ServerConfig;
 use tokio::{net::TcpStream, sync::Semaphore, time};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-use crate::listeners::rejection_sender::RejectionSender;
+use crate::{audit, listeners::rejection_sender::RejectionSender};
 
 /// Timeout for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,6 +55,7 @@ pub(crate) async fn handshake(
     config: Arc<ServerConfig>,
     refusal_sender: &RejectionSender,
 ) -> Option<TlsStream<TcpStream>> {
+    let peer = stream.peer_addr().ok()?;
     let handshake = time::timeout(HANDSHAKE_TIMEOUT, async {
         let mut first = [0];
         if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE_RECORD_TYPE {
@@ -67,10 +68,19 @@ pub(crate) async fn handshake(
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             tracing::debug!(%error, "a TLS handshake failed");
+            if is_rejected_client_certificate(&error) {
+                audit::record_failed_sign_in(peer.ip(), "control-port", "invalid-certificate");
+            }
             None
         }
         Err(_) => None,
     }
+}
+
+/// Returns whether a handshake failed because of the client's certificate. Only the control port requires one.
+fn is_rejected_client_certificate(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_)))
 }
 
 fn https_required_response() -> String {

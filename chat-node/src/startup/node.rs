@@ -567,6 +567,7 @@ fn job_runner(
     }
     let (publisher, notices) = (Arc::clone(shared_state), notices.clone());
     JobRunner::new(
+        config,
         background_jobs,
         Arc::clone(&shared_state.log),
         Box::new(move || {

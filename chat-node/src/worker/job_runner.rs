@@ -18,6 +18,7 @@ use crate::{
         room_state_summary::{StateSummary, Warnings},
         shared_state::DECLARED_DEAD_REASON,
     },
+    audit::{self, settings::SettingChanges},
     startup::settings,
 };
 
@@ -33,6 +34,7 @@ pub(crate) struct JobRunner {
     /// The result of the latest scan of the account files that administrators provide, or `None` before the
     /// first scan completes.
     loaded_accounts: Option<Arc<AccountsScan>>,
+    setting_changes: SettingChanges,
     warnings: Arc<Warnings>,
     requests: Vec<(ShardId, Request)>,
     next_tick_ms: u64,
@@ -47,6 +49,7 @@ impl JobRunner {
     /// `on_initialized` is called once, when the node has registered with the room and its settings are in
     /// effect. `publish` is called periodically with a summary of the room's state.
     pub(crate) fn new(
+        config: &NodeConfig,
         background_jobs: BackgroundJobs,
         log: Arc<dyn Log>,
         on_initialized: Box<dyn FnOnce() + Send>,
@@ -59,6 +62,7 @@ impl JobRunner {
             on_initialized: Some(on_initialized),
             publish_summary,
             loaded_accounts: None,
+            setting_changes: SettingChanges::new(config),
             warnings: Arc::default(),
             requests: Vec::new(),
             next_tick_ms: 0,
@@ -66,7 +70,8 @@ impl JobRunner {
         }
     }
 
-    pub(crate) fn reconfigure(&mut self, config: &NodeConfig) {
+    pub(crate) fn reconfigure(&mut self, config: &NodeConfig, now: Now) {
+        self.setting_changes.reload(config, now.monotonic_ms);
         self.background_jobs.set_settings(settings::room_settings(config), settings::revision(config));
         self.background_jobs.set_deletion_rules(settings::deletion_rules(config));
         self.background_jobs.set_history_share(settings::history_share(config));
@@ -120,6 +125,9 @@ impl JobRunner {
             self.next_tick_ms = now.monotonic_ms + TICK_MS;
             self.log.set_feature_level(worker.directory().level());
             self.set_leadership();
+            if self.log.leadership().is_leader {
+                self.setting_changes.take_recent(now.monotonic_ms).for_each(audit::record);
+            }
             let status = self.log.status();
             self.background_jobs.set_storage_full(
                 status.is_short_of_space || status.read_only.is_some_and(RejectReason::is_out_of_space),

@@ -53,6 +53,7 @@ use mio::{Events, Poll, Token};
 
 use crate::{
     accounts::identity_provider::TokenVerifier,
+    audit,
     files::claims::ClaimQueue,
     log_archive::feed::ArchiveFeed,
     worker::{
@@ -257,7 +258,9 @@ impl WorkerThread {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(WorkerError::Poll(error)),
             }
-            if let LoopControl::Stop = self.run_iteration(&events)? {
+            let control = self.run_iteration(&events);
+            self.core.take_audit_events().into_iter().for_each(audit::record);
+            if let LoopControl::Stop = control? {
                 return Ok(());
             }
         }
@@ -338,10 +341,10 @@ impl WorkerThread {
         Ok(LoopControl::Continue)
     }
 
-    fn reconfigure(&mut self, config: &contract::config::NodeConfig) {
+    fn reconfigure(&mut self, config: &contract::config::NodeConfig, now: Now) {
         self.core.reconfigure(crate::startup::session_config::session_config(config, 0, &self.setup.clock));
         if let Some(job_runner) = &mut self.setup.job_runner {
-            job_runner.reconfigure(config);
+            job_runner.reconfigure(config, now);
         }
     }
 
@@ -374,7 +377,7 @@ impl WorkerThread {
                     self.hook_posts.post(&mut self.core, request, now);
                 }
                 WorkerCommand::PostHookMessage(request) => request.reject("the room's log is overloaded"),
-                WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
+                WorkerCommand::Reconfigure(config) => self.reconfigure(&config, now),
                 WorkerCommand::AccountsScanned(scan) => {
                     self.core.set_managed_accounts(scan.entries());
                     if let Some(job_runner) = &mut self.setup.job_runner {

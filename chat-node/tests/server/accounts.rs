@@ -9,7 +9,7 @@ use crate::{
     room, store,
 };
 
-fn sign_in(node: &Node, nick: &str, password: &str) -> Client {
+pub(crate) fn sign_in(node: &Node, nick: &str, password: &str) -> Client {
     let mut client = Client::tcp(node);
     client.send(&format!("PASS {password}"));
     client.send(&format!("NICK {nick}"));

@@ -65,6 +65,9 @@ fn status_requires_a_client_certificate() {
     for (who, own) in [("no certificate", None), ("a certificate of another authority", Some(&stranger))] {
         assert!(fixture.get(own, "/v1/status").is_err(), "{who}");
     }
+    node::wait_until("the audit log has both attempts", || {
+        fixture.node.log_output().matches("reason=invalid-certificate address=127.0.0.1").count() == 2
+    });
 }
 
 #[test]

@@ -4,6 +4,7 @@ use api::{
     names,
     reason::{ReasonAndMessage, kubectl_command},
 };
+use contract::process::is_audit_line;
 use k8s_openapi::{
     api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition},
     jiff::{SignedDuration, Timestamp},
@@ -319,9 +320,10 @@ fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
     format!("{subject} exited with code {} ({why}){text}; {remedy}", ended.exit_code)
 }
 
+/// Returns the last line of a log, unless it is an audit event, which explains no crash and identifies a user.
 fn last_line(text: &str) -> String {
     let line = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default().trim();
-    line.chars().take(300).collect()
+    if is_audit_line(line) { String::new() } else { line.chars().take(300).collect() }
 }
 
 /// Returns the statuses of the pod's init containers and regular containers, including injected sidecars.

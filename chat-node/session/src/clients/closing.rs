@@ -8,6 +8,10 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{
+        AuditAction, AuditEvent,
+        names::{denial_name, user_name},
+    },
     clients::Clients,
     close::CloseReason,
     connection::{pending_commands::PendingKind, resume_status::SessionStart},
@@ -133,6 +137,9 @@ impl Clients {
             }
         }
         for (id, identity, reason) in banned {
+            // The proposal does not reveal this cause, because it has no address.
+            let event = AuditEvent::new(AuditAction::RevokeSession).with_detail(denial_name(&reason));
+            self.audit.record(AuditEvent { target: user_name(room, identity.user), ..event });
             self.end_session(room, id, identity, reason);
         }
     }

@@ -84,6 +84,7 @@ impl<Who> CommandContext<'_, Who> {
 
     /// Proposes `command` without tracking it as pending, so that the client's later commands do not wait for it.
     pub(crate) fn propose_untracked(&mut self, shard: ShardId, origin: Option<Origin>, command: Command) {
+        self.clients.audit.track(origin, &command, self.proposer());
         self.clients.proposals.push(self.room, shard, origin, command);
     }
 
@@ -131,6 +132,10 @@ impl CommandContext<'_> {
     /// The command is tracked as pending. `kind` holds the details needed to reply to the client later.
     pub(crate) fn propose(&mut self, shard: ShardId, command: Command, kind: PendingKind) {
         let (origin, label) = (self.next_origin(), self.label);
+        // The most frequent commands are never audited.
+        if !matches!(kind, PendingKind::Message { .. } | PendingKind::MarkRead { .. }) {
+            self.clients.audit.track(Some(origin), &command, self.proposer());
+        }
         self.clients.proposals.push(self.room, shard, Some(origin), command);
         self.charge_last_proposal(origin.user, &kind);
         self.connection_mut().commands.pending.push_back(Pending {

@@ -6,6 +6,7 @@
 //! Command handlers do not get [`Clients`]. They get a [`CommandContext`](context::CommandContext), which reaches
 //! only one connection.
 
+mod audit;
 mod charges;
 mod checks;
 mod closing;
@@ -19,6 +20,7 @@ mod replies;
 use std::mem;
 
 use crate::{
+    audit::AuditLog,
     clients::deferred_writes::DeferredWrites,
     close::CloseReason,
     connection::{output_buffer::SharedLines, pending_commands::PendingKind, table::Connections},
@@ -36,6 +38,7 @@ pub(crate) struct Clients {
     pub(crate) connections: Connections,
     pub(crate) proposals: ProposalQueue,
     pub(crate) address_budgets: AddressBudgets,
+    pub(crate) audit: AuditLog,
     pub(crate) counters: Counters,
     storage_quotas: StorageQuotas,
     pending_joins: PendingJoins,
@@ -60,6 +63,7 @@ impl Clients {
             connections: Connections::default(),
             proposals: ProposalQueue::default(),
             address_budgets: AddressBudgets::default(),
+            audit: AuditLog::default(),
             counters: Counters::default(),
             storage_quotas: StorageQuotas::default(),
             pending_joins: PendingJoins::default(),

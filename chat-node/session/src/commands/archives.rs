@@ -10,6 +10,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     history::reply::{BATCH_REFERENCE, send_history_batch},
     room::RoomView,
@@ -42,6 +43,7 @@ pub(crate) fn handle_archives(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let batch = cx.connection().has(Capability::Batch).then_some(BATCH_REFERENCE);
     let mut lines = Vec::new();
     for (channel, archive) in matches.iter().skip(offset).take(ARCHIVES_PER_PAGE) {
+        cx.audit_channel_read(&channel.name, ChannelData::Topic);
         LineWriter::begin(&mut lines)
             .tag_if_some("batch", batch)
             .command(&room.config.server_name, "ARCHIVE")

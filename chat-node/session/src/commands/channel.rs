@@ -14,6 +14,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{AuditAction, privileges::ChannelData},
     clients::context::CommandContext,
     commands::{
         account_channels::{
@@ -215,11 +216,17 @@ fn leave_channel(cx: &mut CommandContext<'_>, channel: &ChannelRef, reason: Opti
 
 pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let name = line.params.get_or_empty(0);
-    let Some(channel) = require_channel(cx, name) else { return };
+    let Some(channel) = require_channel(cx, name) else {
+        let action = if line.params.len() > 1 { AuditAction::ChangeTopic } else { AuditAction::ReadChannel };
+        return cx.audit_denial_in(name, action, "");
+    };
     match line.params.at(1) {
         None => show_topic(cx, &channel),
         Some(text) => {
-            if !check_member_or_server_operator(cx, &channel) || !cx.check_writable("TOPIC") {
+            if !check_member_or_server_operator(cx, &channel) {
+                return cx.audit_denial_in(name, AuditAction::ChangeTopic, "");
+            }
+            if !cx.check_writable("TOPIC") {
                 return;
             }
             let limit = usize::from(cx.room.replicas.directory().settings().limits.topic_length);
@@ -248,6 +255,7 @@ fn show_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef) {
     let Some(channel) = cx.room.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
         return;
     };
+    cx.audit_channel_read(&channel.name, ChannelData::Topic);
     let member = channel.member(cx.identity.user).is_some();
     if !member && channel.has(ChannelFlag::Secret) && !cx.room.may_read_archive(cx.identity.user, channel) {
         cx.send_numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);

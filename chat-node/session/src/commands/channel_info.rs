@@ -8,6 +8,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     commands::{
         long_reply::{WorkBudget, new_long_reply, send_long_reply},
@@ -44,6 +45,7 @@ pub(super) fn lists_absent_members(shard: &ChannelShard, channel: &Channel) -> b
 pub(crate) fn handle_channelinfo(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let channel = require_channel(cx, line.params.get_or_empty(0));
     let Some(channel) = channel.filter(|channel| check_membership(cx, channel)) else { return };
+    cx.audit_channel_read(&channel.name, ChannelData::Members);
     send_channel_info(cx, channel.id);
 
     let budget = WorkBudget::new();

@@ -8,6 +8,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::AuditAction,
     clients::context::CommandContext,
     commands::{
         message::{blocked_by_account_error, open_mailbox, send_notice_as_user},
@@ -40,8 +41,13 @@ fn invite_to(cx: &mut CommandContext<'_>, nick: &str, channel_name: &str) -> Opt
     if !is_in_room && !may_use_mailbox {
         require_user(cx, nick)?;
     }
-    let channel_ref = require_channel(cx, channel_name)?;
-    if !check_member_or_server_operator(cx, &channel_ref) || !cx.check_writable("INVITE") {
+    let channel_ref =
+        require_channel(cx, channel_name).filter(|channel| check_member_or_server_operator(cx, channel));
+    let Some(channel_ref) = channel_ref else {
+        cx.audit_denial_in(channel_name, AuditAction::Invite, nick);
+        return None;
+    };
+    if !cx.check_writable("INVITE") {
         return None;
     }
     let replicas = &cx.room.replicas;

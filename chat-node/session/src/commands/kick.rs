@@ -12,6 +12,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::AuditAction,
     clients::context::CommandContext,
     commands::{
         account_channels::announce_account_to_shard,
@@ -24,12 +25,14 @@ use crate::{
 
 pub(crate) fn handle_kick(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let (name, nicks) = (line.params.get_or_empty(0), line.params.get_or_empty(1));
-    let Some(channel_ref) = require_channel(cx, name) else { return };
-    if !check_member_or_server_operator(cx, &channel_ref) || !cx.check_log_writable("KICK") {
+    let channel_ref =
+        require_channel(cx, name).filter(|channel| check_member_or_server_operator(cx, channel));
+    let Some(channel_ref) = channel_ref else { return cx.audit_denial_in(name, AuditAction::Kick, nicks) };
+    if !cx.check_log_writable("KICK") {
         return;
     }
     if !check_channel_operator(cx, &channel_ref) {
-        return;
+        return cx.audit_denial_in(name, AuditAction::Kick, nicks);
     }
     let limit = usize::from(cx.room.replicas.directory().settings().limits.kick_length);
     let by = cx.client_name();

@@ -9,6 +9,7 @@ use chat_protocol::{
 use chat_state::channels::{Channel, ChannelShard};
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     commands::{
         channel::is_channel_visible,
@@ -27,15 +28,17 @@ pub(crate) fn handle_list(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let client = cx.client_name();
     let mut reply = new_long_reply(cx);
     let budget = WorkBudget::new();
-    let shown = list_candidates(&cx.room.replicas, &request)
+    let (room, user) = (cx.room, cx.identity.user);
+    let shown = list_candidates(&room.replicas, &request)
         .take_while(|channel| {
             budget.try_spend(WorkBudget::SCAN_COST + request.matching_cost(channel.name.len()))
         })
-        .filter(|channel| is_channel_visible(channel, Some(cx.identity.user)))
-        .filter(|channel| !cx.room.replicas.shard(channel.id.shard).is_empty_and_awaiting_deletion(channel))
-        .filter(|channel| !cx.room.replicas.is_archived(channel.id))
-        .filter(|channel| request.accepts(&channel_summary(cx.room, channel)));
+        .filter(|channel| is_channel_visible(channel, Some(user)))
+        .filter(|channel| !room.replicas.shard(channel.id.shard).is_empty_and_awaiting_deletion(channel))
+        .filter(|channel| !room.replicas.is_archived(channel.id))
+        .filter(|channel| request.accepts(&channel_summary(room, channel)));
     for channel in shown {
+        cx.audit_channel_read(&channel.name, ChannelData::Topic);
         let topic = channel.topic.as_ref().map_or("", |topic| &topic.text);
         let fits = reply.add_with_budget(&budget, |out| {
             LineWriter::begin(out)

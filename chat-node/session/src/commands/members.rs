@@ -11,6 +11,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     commands::{
         channel_info::lists_absent_members,
@@ -47,6 +48,7 @@ pub(crate) fn send_member_count<Who>(cx: &mut CommandContext<'_, Who>, channel: 
 pub(crate) fn handle_members(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let channel = require_channel(cx, line.params.get_or_empty(0));
     let Some(channel) = channel.filter(|channel| check_membership(cx, channel)) else { return };
+    cx.audit_channel_read(&channel.name, ChannelData::Members);
     let room = cx.room;
     let Some(channel) = room.replicas.channel_by_id(channel.id) else { return };
     let directory = room.replicas.directory();

@@ -18,6 +18,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{AuditAction, privileges::ChannelData},
     clients::context::CommandContext,
     commands::{
         channel::is_channel_visible,
@@ -41,8 +42,12 @@ pub(crate) fn handle_mode(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 }
 
 fn handle_channel_mode(cx: &mut CommandContext<'_>, name: &str, line: &Line<'_>) {
-    let Some(channel_ref) = require_channel(cx, name) else { return };
+    let Some(channel_ref) = require_channel(cx, name) else {
+        let action = if line.params.len() > 1 { AuditAction::ChangeMode } else { AuditAction::ReadChannel };
+        return cx.audit_denial_in(name, action, "");
+    };
     let Some(modes) = line.params.non_empty(1) else {
+        cx.audit_channel_read(name, ChannelData::Modes);
         send_channel_modes(cx, &channel_ref);
         return;
     };
@@ -58,10 +63,14 @@ fn handle_channel_mode(cx: &mut CommandContext<'_>, name: &str, line: &Line<'_>)
         }
         _ => false,
     };
-    let may_change = items.iter().all(is_read_only)
+    let is_query = items.iter().all(is_read_only);
+    let is_permitted = is_query
         || (check_not_archived(cx, &channel_ref)
-            && (items.iter().all(removes_own_rank) || check_channel_operator(cx, &channel_ref))
-            && cx.check_writable("MODE"));
+            && (items.iter().all(removes_own_rank) || check_channel_operator(cx, &channel_ref)));
+    if !is_permitted {
+        cx.audit_denial_in(name, AuditAction::ChangeMode, "");
+    }
+    let may_change = is_query || (is_permitted && cx.check_writable("MODE"));
     let mut changes = Vec::new();
     for item in items {
         match item {
@@ -180,6 +189,7 @@ fn convert_mode_change(
                 && channel.member(cx.identity.user).is_none()
                 && cx.room.replicas.other_users_of_account(cx.identity.user).contains(&user);
             if promotes_own_account_from_outside && cx.room.has_account_ranks(channel.id.shard) {
+                cx.audit_denial_in(&channel.name, AuditAction::ChangeRank, &nick);
                 cx.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
                 return None;
             }
@@ -311,6 +321,10 @@ fn send_mask_list(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, list: L
         cx.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
         return;
     }
+    cx.audit_channel_read(
+        &channel.name,
+        if list == ListMode::Ban { ChannelData::Bans } else { ChannelData::Exceptions },
+    );
     for entry in channel.list(list_kind(list)) {
         let seconds = (entry.at_ms / 1000).to_string();
         cx.send_numeric_without_text(line, &[&channel_ref.name, &entry.mask, &entry.by, &seconds]);

@@ -10,6 +10,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     commands::{
         channel::is_channel_visible,
@@ -38,6 +39,7 @@ pub(crate) fn handle_names(cx: &mut CommandContext<'_>, line: &Line<'_>) {
             cx.send_numeric(numeric::RPL_ENDOFNAMES, &[name]);
             continue;
         };
+        cx.audit_channel_read(name, ChannelData::Members);
         send_names(cx, channel);
         if is_on_demand(cx.connection(), channel) && channel.member(cx.identity.user).is_some() {
             send_member_count(cx, channel);

@@ -7,6 +7,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{AuditAction, names::REJECTED},
     clients::context::CommandContext,
     commands::suspension::{list_suspended, suspend, unsuspend},
     connection::{
@@ -75,7 +76,10 @@ pub(crate) fn handle_nickserv(cx: &mut CommandContext<'_>, sign_ins: &mut SignIn
             &cx.room.replicas.nick_or(cx.identity.user, ""),
             password,
         ) {
-            Some((_, text)) => cx.send_nickserv_notice(&format!("{text}.")),
+            Some((_, text)) => {
+                cx.audit_failure(AuditAction::RegisterAccount, "", REJECTED);
+                cx.send_nickserv_notice(&format!("{text}."));
+            }
             None if !cx.check_writable(Service::NickServ.name()) => {}
             None if let Err(text) = count_registration(cx, sign_ins) => cx.send_nickserv_notice(&text),
             None => {
@@ -205,6 +209,7 @@ fn change_password(cx: &mut CommandContext<'_>, sign_ins: &mut SignIns, password
 /// Sets a new password for an account whose owner has forgotten it. Requires server operator privileges.
 fn reset_password(cx: &mut CommandContext<'_>, sign_ins: &mut SignIns, account: &str, password: &str) {
     if !cx.room.is_server_operator(cx.identity.user) {
+        cx.audit_denial(AuditAction::ChangePassword, account);
         cx.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
     } else {
         replace_password(cx, sign_ins, password, CheckPurpose::ResetPassword(account.to_owned()));
@@ -257,12 +262,14 @@ fn drop_account(cx: &mut CommandContext<'_>, name: &str, with_messages: bool) {
     let account = cx.room.replicas.directory().account_of(cx.identity.user);
     let is_own = account.is_some_and(|account| casemap::eq_ignore_case(&account.name, name));
     if !is_own && !cx.room.is_server_operator(cx.identity.user) {
+        cx.audit_denial(AuditAction::DropAccount, name);
         return cx.send_nickserv_notice(&format!("You are not signed in as {name}."));
     }
     if !cx.check_log_writable(Service::NickServ.name()) {
         return;
     }
     if with_messages && !is_own {
+        cx.audit_denial(AuditAction::DropAccount, name);
         let text = "Only the owner of an account can delete what it wrote.";
         return cx.send_nickserv_notice(text);
     }
@@ -289,7 +296,10 @@ pub(crate) fn register_account<Who>(
         return cx.fail("REGISTER", "ACCOUNT_NAME_MUST_BE_NICK", &[account], text);
     }
     match account_registration_error(cx.room, nick, password) {
-        Some((code, text)) => cx.fail("REGISTER", code, &[nick], &text),
+        Some((code, text)) => {
+            cx.audit_failure(AuditAction::RegisterAccount, "", REJECTED);
+            cx.fail("REGISTER", code, &[nick], &text);
+        }
         None if !cx.check_writable("REGISTER") => {}
         None if let Err(text) = count_registration(cx, sign_ins) => {
             cx.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], &text);
@@ -302,6 +312,7 @@ pub(crate) fn register_account<Who>(
 /// message for the user.
 fn count_registration<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &mut SignIns) -> Result<(), String> {
     if !sign_ins.may_register_more(cx) {
+        cx.audit_failure(AuditAction::RegisterAccount, "", "too-many-attempts");
         return Err(TOO_MANY_REGISTRATIONS.to_owned());
     }
     cx.charge_storage_quota(StoredItem::Account)

@@ -18,6 +18,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::AuditAction,
     clients::context::CommandContext,
     commands::message::{attribution_for, blocked_by_account_error},
     connection::{
@@ -42,6 +43,7 @@ pub(crate) fn handle_redact(
     }
     let (replicas, is_read) = (&cx.room.replicas, read.is_some());
     let Some(mut parts) = redactable_history(cx.room, cx.identity.user, target) else {
+        cx.audit_denial_in(target, AuditAction::Redact, "");
         reject_redaction(cx, params, &Refusal::NoSuchChannel);
         return LineOutcome::Done;
     };

@@ -84,7 +84,7 @@ pub(crate) fn handle_stats(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     if !check_server_param(cx, line, 1) {
         return;
     }
-    if query.eq_ignore_ascii_case("k") && cx.room.is_server_operator(cx.identity.user) {
+    if query.eq_ignore_ascii_case("k") {
         list_server_bans(cx);
     }
     let node = cx.room.incarnation.and_then(|incarnation| cx.room.replicas.directory().node(incarnation));

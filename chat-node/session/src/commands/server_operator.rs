@@ -10,6 +10,7 @@ use chat_state::{command::DirectoryCommand, directory::User, ids::UserId};
 use contract::duration::Span;
 
 use crate::{
+    audit::AuditAction,
     clients::context::CommandContext,
     close::kill_reason,
     commands::params::require_user,
@@ -53,6 +54,7 @@ fn authenticate_operator(
         cx.room.replicas.directory().account_of(cx.identity.user).map(|account| account.name.to_string());
     let is_own = |account: &str| own.as_ref().is_some_and(|own| casemap::eq_ignore_case(own, account));
     let Some(account) = account.filter(|account| password.is_some() || is_own(account)) else {
+        cx.audit_denial(AuditAction::GrantOperator, account.unwrap_or_default());
         return cx.need_more_params("OPER");
     };
     let found = cx.room.replicas.directory().account(account);
@@ -72,6 +74,7 @@ fn authenticate_operator(
         } else {
             NOT_AN_OPERATOR
         };
+        cx.audit_denial(AuditAction::GrantOperator, account);
         return cx.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], text);
     }
     if !cx.check_log_writable("OPER") {
@@ -83,6 +86,7 @@ fn authenticate_operator(
             become_server_operator(cx, account);
         }
         None => {
+            cx.audit_denial(AuditAction::GrantOperator, account);
             let text = "The password has changed since you signed in: add it";
             cx.send_numeric_with_text(numeric::ERR_PASSWDMISMATCH, &[], text);
         }
@@ -91,8 +95,14 @@ fn authenticate_operator(
 
 /// Returns the command's first parameter if the user is a server operator. Otherwise sends
 /// `ERR_NOPRIVILEGES`.
-fn first_param_if_operator<'l>(cx: &mut CommandContext<'_>, line: &Line<'l>) -> Option<&'l str> {
+fn first_param_if_operator<'l>(
+    cx: &mut CommandContext<'_>,
+    line: &Line<'l>,
+    action: AuditAction,
+) -> Option<&'l str> {
     if !cx.room.is_server_operator(cx.identity.user) {
+        let target = if action == AuditAction::Announce { "" } else { line.params.get_or_empty(0) };
+        cx.audit_denial(action, target);
         cx.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
         return None;
     }
@@ -102,7 +112,7 @@ fn first_param_if_operator<'l>(cx: &mut CommandContext<'_>, line: &Line<'l>) -> 
 /// Handles KILL, which disconnects a user and all other nicks of its account. Of the operator's own account, it
 /// disconnects only the given nick.
 pub(crate) fn handle_kill(cx: &mut CommandContext<'_>, line: &Line<'_>) {
-    let Some(nick) = first_param_if_operator(cx, line) else { return };
+    let Some(nick) = first_param_if_operator(cx, line, AuditAction::Kill) else { return };
     let Some((user, nick)) = require_user(cx, nick) else { return };
     if !cx.check_writable("KILL") {
         return;
@@ -111,7 +121,6 @@ pub(crate) fn handle_kill(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let by = cx.client_name();
     let reason = name::truncate(line.params.non_empty(1).unwrap_or("No reason given"), limit);
     let reason = kill_reason(&by, reason);
-    tracing::info!(operator = by, user = nick, reason, "a server operator disconnected a user");
     let others: Vec<UserId> = cx.room.replicas.other_users_of_account(user).into_iter().collect();
     let is_own_account = user == cx.identity.user || others.contains(&cx.identity.user);
     let others = others.into_iter().filter(|_| !is_own_account);
@@ -125,9 +134,8 @@ pub(crate) fn handle_kill(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 ///
 /// Unlike on other IRC servers, users do not have to opt in.
 pub(crate) fn handle_wallops(cx: &mut CommandContext<'_>, line: &Line<'_>) {
-    let Some(text) = first_param_if_operator(cx, line) else { return };
+    let Some(text) = first_param_if_operator(cx, line, AuditAction::Announce) else { return };
     if cx.check_writable("WALLOPS") {
-        tracing::info!(operator = cx.client_name(), text, "a server operator announced something");
         // Leave room in the line for the operator's prefix.
         let text = name::truncate(text, MAX_ANNOUNCEMENT_BYTES).to_owned();
         cx.propose_account_command(DirectoryCommand::Announce { text }, PendingKind::Announce);
@@ -136,7 +144,7 @@ pub(crate) fn handle_wallops(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 
 /// Handles KLINE, which bans a mask from the server and disconnects all matching users.
 pub(crate) fn handle_kline(cx: &mut CommandContext<'_>, line: &Line<'_>) {
-    let Some(first) = first_param_if_operator(cx, line) else { return };
+    let Some(first) = first_param_if_operator(cx, line, AuditAction::Ban) else { return };
     let (seconds, typed, reason) = match parse_duration_secs(first) {
         Some(seconds) => (Some(seconds), line.params.non_empty(1), line.params.non_empty(2)),
         None => (None, Some(first), line.params.non_empty(1)),
@@ -162,14 +170,6 @@ pub(crate) fn handle_kline(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         return;
     }
     let (by, reason) = (cx.client_name(), reason.unwrap_or("No reason given").to_owned());
-    tracing::info!(
-        operator = by,
-        mask,
-        seconds,
-        reason,
-        users = matched.len(),
-        "a server operator banned a mask"
-    );
     let command = DirectoryCommand::BanFromServer { mask: mask.clone(), seconds, reason: reason.clone() };
     cx.propose_account_command(command, PendingKind::ServerBan { verb: "KLINE", mask });
     for (user, nick) in matched {
@@ -180,20 +180,23 @@ pub(crate) fn handle_kline(cx: &mut CommandContext<'_>, line: &Line<'_>) {
 
 /// Handles UNKLINE, which removes a server ban.
 pub(crate) fn handle_unkline(cx: &mut CommandContext<'_>, line: &Line<'_>) {
-    let Some(typed) = first_param_if_operator(cx, line) else { return };
+    let Some(typed) = first_param_if_operator(cx, line, AuditAction::Unban) else { return };
     let mask = resolve_ban_mask(&cx.room.replicas, typed).unwrap_or_else(|| typed.to_owned());
     if !cx.room.replicas.directory().server_bans().any(|ban| casemap::eq_ignore_case(&ban.mask, &mask)) {
         return cx.fail("UNKLINE", "INVALID_MASK", &[typed], "There is no such ban: see STATS k");
     }
     if cx.check_writable("UNKLINE") {
-        tracing::info!(operator = cx.client_name(), mask, "a server operator removed a ban");
         let command = DirectoryCommand::UnbanFromServer { mask: mask.clone() };
         cx.propose_account_command(command, PendingKind::ServerBan { verb: "UNKLINE", mask });
     }
 }
 
-/// Sends the list of server bans in reply to `STATS k`. The caller checks for server operator privileges.
+/// Sends the list of server bans in reply to `STATS k`. Users other than server operators get an empty list.
 pub(super) fn list_server_bans(cx: &mut CommandContext<'_>) {
+    if !cx.room.is_server_operator(cx.identity.user) {
+        return cx.audit_denial(AuditAction::Read, "");
+    }
+    cx.audit_privileged_read("server-bans", None, None);
     for ban in cx.room.replicas.directory().server_bans() {
         let until = ban.until_ms.map_or_else(|| "*".to_owned(), |ms| UnixMillis(ms).to_string());
         let text = format!("{} (by {})", ban.reason, ban.set_by);

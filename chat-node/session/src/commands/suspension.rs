@@ -5,6 +5,7 @@ use chat_protocol::{casemap, numeric};
 use chat_state::command::DirectoryCommand;
 
 use crate::{
+    audit::AuditAction,
     clients::{Clients, context::CommandContext},
     connection::pending_commands::{PendingKind, Requester},
     room::RoomView,
@@ -15,11 +16,12 @@ use crate::{
 const MAX_LISTED_ACCOUNTS: usize = 100;
 
 pub(super) fn suspend(cx: &mut CommandContext<'_>, typed: &str) {
-    if !check_may_suspend(cx) {
+    if !check_may_suspend(cx, AuditAction::SuspendAccount, typed) {
         return;
     }
     let directory = cx.room.replicas.directory();
     let Some(account) = directory.account(&cx.room.account_for_sign_in(typed)) else {
+        cx.audit_failure(AuditAction::SuspendAccount, "", "not-found");
         let text = format!(
             "There is no account {typed}. WHOIS shows the account of a nick, and KLINE bans a guest."
         );
@@ -28,13 +30,14 @@ pub(super) fn suspend(cx: &mut CommandContext<'_>, typed: &str) {
     let own_account = directory.account_of(cx.identity.user).map(|own| &*own.name);
     let mut own_accounts = own_account.into_iter().chain(directory.operator_account(cx.identity.user));
     if own_accounts.any(|own| casemap::eq_ignore_case(own, &account.name)) {
+        cx.audit_denial(AuditAction::SuspendAccount, &account.name);
         return cx.send_nickserv_notice("You cannot suspend your own account. Ask another server operator.");
     }
     propose(cx, DirectoryCommand::SetSuspended { account: account.name.to_string(), is_suspended: true });
 }
 
 pub(super) fn unsuspend(cx: &mut CommandContext<'_>, typed: &str) {
-    if check_may_suspend(cx) {
+    if check_may_suspend(cx, AuditAction::UnsuspendAccount, typed) {
         let account = cx.room.account_for_sign_in(typed).into_owned();
         propose(cx, DirectoryCommand::SetSuspended { account, is_suspended: false });
     }
@@ -42,9 +45,10 @@ pub(super) fn unsuspend(cx: &mut CommandContext<'_>, typed: &str) {
 
 /// Lists the suspended accounts in alphabetical order, starting at the name `first`.
 pub(super) fn list_suspended(cx: &mut CommandContext<'_>, first: &str) {
-    if !check_may_suspend(cx) {
+    if !check_may_suspend(cx, AuditAction::Read, "") {
         return;
     }
+    cx.audit_privileged_read("suspensions", None, None);
     let first = first.to_ascii_lowercase();
     let mut accounts = cx.room.replicas.directory().suspended_accounts().skip_while(|name| **name < *first);
     for name in accounts.by_ref().take(MAX_LISTED_ACCOUNTS) {
@@ -72,8 +76,9 @@ pub(crate) fn confirm_suspension_change(
 }
 
 /// Returns whether the user is a server operator and the room supports suspensions. Replies with an error if not.
-fn check_may_suspend(cx: &mut CommandContext<'_>) -> bool {
+fn check_may_suspend(cx: &mut CommandContext<'_>, action: AuditAction, target: &str) -> bool {
     if !cx.room.is_server_operator(cx.identity.user) {
+        cx.audit_denial(action, target);
         cx.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
         return false;
     }

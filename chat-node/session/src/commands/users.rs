@@ -10,6 +10,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::names::user_name,
     clients::context::CommandContext,
     commands::server::is_this_server,
     connection::pending_commands::PendingKind,
@@ -91,6 +92,9 @@ fn send_whois_reply(cx: &mut CommandContext<'_>, requester: UserId, target: User
     }
     if requester == target || cx.room.is_server_operator(requester) {
         let address = cx.room.replicas.directory().address_of(target, user);
+        if requester != target && address != user.host {
+            cx.audit_privileged_read("address", None, user_name(cx.room, target));
+        }
         cx.send_numeric(numeric::RPL_WHOISACTUALLY, &[nick, address]);
     }
     let idle_ms = cx.room.now.unix_ms.saturating_sub(cx.room.user_activity.idle_since_ms(target, user));

@@ -15,6 +15,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     commands::{
         channel::is_channel_visible,
@@ -46,6 +47,7 @@ struct WhoFormat<'a> {
 
 pub(crate) fn handle_who(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let request = WhoRequest::parse(&line.params);
+    cx.audit_channel_read(request.mask, ChannelData::Members);
     let client = cx.client_name();
     let style = WhoFormat {
         server: &cx.room.config.server_name,

@@ -2,11 +2,15 @@
 
 use chat_state::command::{PasswordKeys, SignedIn};
 
+use crate::audit::names::SignInMethod;
+
 /// The sign-in state of a connection. The parts are boxed to save memory, because few connections have one.
 #[derive(Default)]
 pub(crate) struct SignInProgress {
     /// The first nick that was denied during registration because it belongs to an account.
     pub(crate) rejected_nick: Option<Box<str>>,
+    /// The method of the latest attempt.
+    pub(crate) method: SignInMethod,
     pub(crate) sasl: Option<Box<SaslExchange>>,
     pub(crate) credential_check: Option<Box<CredentialCheck>>,
 }

@@ -156,10 +156,7 @@ impl Delivery {
 
 fn reply_account_deleted(room: &RoomView, clients: &mut Clients, requester: &Requester, account: &str) {
     let Some(pending) = &requester.pending else { return };
-    if let PendingKind::DeleteAccount { of: Some(_) } = pending.kind {
-        let operator = clients.client_name(room, requester.id);
-        tracing::info!(operator, account, "a server operator deleted an account");
-    } else {
+    if !matches!(pending.kind, PendingKind::DeleteAccount { of: Some(_) }) {
         let prefix = own_prefix(room, clients, requester.id);
         clients.reply_to(room, requester.reply_target()).send_numeric(numeric::RPL_LOGGEDOUT, &[&prefix]);
     }
@@ -171,8 +168,6 @@ fn reply_account_deleted(room: &RoomView, clients: &mut Clients, requester: &Req
 fn reply_password_changed(room: &RoomView, clients: &mut Clients, requester: &Requester, account: &str) {
     let Some(pending) = &requester.pending else { return };
     if let PendingKind::SetPassword { account: Some(account) } = &pending.kind {
-        let operator = clients.client_name(room, requester.id);
-        tracing::info!(operator, account, "a server operator changed a password");
         clients
             .reply_to(room, requester.reply_target())
             .send_nickserv_notice(&format!("The password of {account} is changed."));

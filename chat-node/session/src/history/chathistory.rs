@@ -17,6 +17,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{AuditAction, privileges::ChannelData},
     clients::context::CommandContext,
     connection::history_read::{HistoryReply, MissedMessages},
     fixed_limits::MAX_HISTORY_MESSAGES,
@@ -45,12 +46,14 @@ impl HistoryReads {
         }
         let (subcommand, target) = (request.subcommand(), request.target().unwrap_or("*"));
         let Some(conversation) = cx.room.readable_conversation_or_archive(cx.identity.user, target) else {
+            cx.audit_denial_in(target, AuditAction::ReadChannel, "");
             let text = "There is no such conversation, or you are not in it";
             cx.fail("CHATHISTORY", "INVALID_TARGET", &[subcommand, target], text);
             return;
         };
         match resolve_page(&cx.room.replicas, &conversation, &request) {
             Ok((range, limit)) => {
+                cx.audit_channel_read(target, ChannelData::History);
                 let (name, context) = (conversation.name.to_owned(), [subcommand, target].map(str::to_owned));
                 let query = cx
                     .room

@@ -10,6 +10,7 @@ use chat_protocol::{Capability, Line, UnixMillis, search};
 use chat_state::channels::history::{ConversationPart, Direction, Matches, Search};
 
 use crate::{
+    audit::{AuditAction, privileges::ChannelData},
     clients::{Clients, context::CommandContext},
     connection::{history_read::Keep, pending_commands::RunningSearch},
     history::{
@@ -37,6 +38,7 @@ impl HistoryReads {
         };
         let (replicas, target) = (&cx.room.replicas, request.target.clone());
         let Some(conversations) = searchable_conversations(cx, target.as_deref()) else {
+            cx.audit_denial_in(target.as_deref().unwrap_or_default(), AuditAction::ReadChannel, "");
             return cx.fail(
                 "SEARCH",
                 "INVALID_PARAMS",
@@ -44,6 +46,9 @@ impl HistoryReads {
                 "There is no such conversation, or you are not in it",
             );
         };
+        for (name, _) in &conversations {
+            cx.audit_channel_read(name, ChannelData::Search);
+        }
         // Clients look up references for every page of old history, so such a search costs as much as a page.
         let cost = if request.refers_to.is_empty() { SEARCH_COST_IN_COMMANDS } else { 1 };
         let search =

@@ -409,6 +409,16 @@ pub(crate) fn format_mode_changes(changes: &[ModeChange]) -> (String, Vec<String
     (letters, params)
 }
 
+pub(crate) fn rank_name(rank: MemberRank) -> &'static str {
+    match rank {
+        MemberRank::Founder => "founder",
+        MemberRank::Admin => "admin",
+        MemberRank::Operator => "operator",
+        MemberRank::HalfOperator => "half-operator",
+        MemberRank::Voice => "voice",
+    }
+}
+
 pub(crate) fn flag_letter(flag: ChannelFlag) -> char {
     match flag {
         ChannelFlag::InviteOnly => 'i',

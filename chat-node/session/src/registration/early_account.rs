@@ -11,6 +11,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::AuditAction,
     clients::{Clients, context::CommandContext},
     commands::nick_service::register_account,
     connection::sign_in::{AuthMethod, CheckPurpose},
@@ -40,6 +41,7 @@ pub(crate) fn register_early<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &m
                 .find_ban_for_client(&nick, &host, None, cx.room.now.unix_ms)
                 .is_some() =>
         {
+            cx.audit_failure(AuditAction::RegisterAccount, &nick, "banned");
             cx.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], "You are banned from this server");
         }
         None => cx.fail("REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),

@@ -20,6 +20,7 @@ use chat_state::ids::{Lineage, MAX_COUNTER, Position, ShardId, UserId};
 use contract::setting_ranges::SHARDS;
 
 use crate::{
+    audit::names::denial_name,
     clients::{Clients, context::CommandContext},
     close::CloseReason,
     commands::session::requested_nick,
@@ -232,6 +233,7 @@ fn start_pass_sign_in<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &mut Sign
         _ if known(&nick) => (&*nick, &*pass),
         _ => {
             let Some(guests) = &cx.room.config.guest_account else {
+                cx.audit_failed_sign_in("", denial_name(&CloseReason::WrongPassword));
                 if !cx.room.config.account_required {
                     let text =
                         "You are not signed in: this account does not exist. Check its name, or register it";

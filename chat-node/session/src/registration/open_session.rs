@@ -11,6 +11,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{AuditAction, names::denial_name},
     clients::Clients,
     close::CloseReason,
     commands::{channel::send_topic_and_names, session::NICK_OWNED_MESSAGE, users::set_away_quietly},
@@ -198,7 +199,7 @@ impl Registrations {
                 );
             }
             Refusal::SignInOutdated | Refusal::AccountExists => {
-                clients.close(room, id, CloseReason::AccountChanged);
+                deny_session(room, clients, id, CloseReason::AccountChanged);
             }
             _ if let Some(reason) = CloseReason::from_admission_refusal(refusal) => {
                 deny_session(room, clients, id, reason)
@@ -220,6 +221,7 @@ impl Registrations {
         };
         if clients.proposals.cancel_session_request(request) {
             self.opening.remove(&request);
+            clients.audit.cancel(request);
             clients.counters.left_before_session += 1;
         }
     }
@@ -228,6 +230,9 @@ impl Registrations {
 /// Closes the connection of a client that has failed the admission check.
 fn deny_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, reason: CloseReason) {
     let mut cx = clients.for_connection(room, id);
+    let signed_in = cx.connection_mut().registration().signed_in.as_ref();
+    let account = signed_in.map(|signed_in| signed_in.account.clone());
+    cx.audit_authentication(AuditAction::OpenSession, account, Some(denial_name(&reason)));
     match &reason {
         CloseReason::Banned(text) => cx.send_numeric_with_text(numeric::ERR_YOUREBANNEDCREEP, &[], text),
         CloseReason::PasswordRequired | CloseReason::AccountRequired => {

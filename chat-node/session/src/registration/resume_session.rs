@@ -7,6 +7,10 @@ use chat_state::{
 use contract::status::OUT_OF_MEMORY_REASON;
 
 use crate::{
+    audit::{
+        AuditAction,
+        names::{account_name, denial_name},
+    },
     clients::Clients,
     close::CloseReason,
     connection::registration::Resume,
@@ -50,11 +54,17 @@ impl Registrations {
         self.opening.insert(request, id);
         clients.connections.get_mut(id).start_attaching(request, token, seen);
         let address = &clients.connections.get(id).client_info.host;
-        if known.is_some_and(|(user, session)| room.admit_session_from(user, session, address).is_err()) {
+        if let Some((user, session)) = known
+            && let Err(reason) = room.admit_session_from(user, session, address)
+        {
+            clients.for_connection(room, id).audit_authentication(
+                AuditAction::ResumeSession,
+                account_name(room, user),
+                Some(denial_name(&reason)),
+            );
             return self.on_resume_rejected(room, clients, request);
         }
-        clients.proposals.push(
-            room,
+        clients.for_connection(room, id).propose_untracked(
             ShardId::DIRECTORY,
             None,
             Command::Directory(DirectoryCommand::Attach(Box::new(attach))),

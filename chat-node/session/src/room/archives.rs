@@ -57,6 +57,12 @@ impl Replicas {
         readable
     }
 
+    /// Returns whether `channel` is archived, and the user may read it without server operator rights.
+    pub(crate) fn is_archive_reader(&self, user: UserId, channel: &Channel) -> bool {
+        self.archive_reader(user)
+            .is_some_and(|reader| self.shard(channel.id.shard).may_read_archive(channel, &reader))
+    }
+
     fn archive_reader(&self, user: UserId) -> Option<ArchiveReader> {
         let directory = self.directory();
         let account = directory.named_account_of(user);
@@ -78,11 +84,8 @@ impl Replicas {
 impl RoomView {
     /// Returns whether `channel` is archived and `user` may read it. A server operator may read every archived channel.
     pub(crate) fn may_read_archive(&self, user: UserId, channel: &Channel) -> bool {
-        let shard = self.replicas.shard(channel.id.shard);
-        let is_reader = || {
-            self.replicas.archive_reader(user).is_some_and(|reader| shard.may_read_archive(channel, &reader))
-        };
-        shard.is_archived(channel.id) && (self.is_server_operator(user) || is_reader())
+        self.replicas.is_archived(channel.id)
+            && (self.is_server_operator(user) || self.replicas.is_archive_reader(user, channel))
     }
 
     /// Returns whether the user has the rank that it takes to archive or reopen `channel`.

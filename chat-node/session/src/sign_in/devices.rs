@@ -10,6 +10,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::AuditAction,
     clients::context::CommandContext,
     connection::{pending_commands::PendingKind, sign_in::AuthMethod},
     rate_limits::storage_quota::StoredItem,
@@ -51,9 +52,9 @@ pub(crate) fn sign_out_everywhere(cx: &mut CommandContext<'_>) {
 /// Signs out all devices and all other sessions of the room. Requires server operator privileges.
 pub(crate) fn sign_out_all_users(cx: &mut CommandContext<'_>) {
     if !cx.room.is_server_operator(cx.identity.user) {
+        cx.audit_denial(AuditAction::SignOutAllUsers, "");
         cx.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
     } else if may_sign_out(cx, Feature::SignOutAllUsers) {
-        tracing::info!(operator = cx.client_name(), "a server operator signed out all users");
         cx.propose_account_command(DirectoryCommand::SignOutAllUsers, PendingKind::SignOut);
     }
 }
@@ -125,6 +126,7 @@ pub(super) fn sign_in_by_token<Who>(cx: &mut CommandContext<'_, Who>, text: &str
         age_ms.is_some_and(|age_ms| age_ms < cx.room.config.stay_signed_in_ms)
     });
     let Some(account) = account else {
+        cx.audit_failed_sign_in(token::account_name(text), "invalid-token");
         return cx.send_numeric_with_text(
             numeric::ERR_SASLFAIL,
             &[],

@@ -1,8 +1,14 @@
 //! Authenticates HTTP requests with the same rules, and the same limits on wrong passwords, as a sign-in over IRC.
 
+use std::borrow::Cow;
+
 use chat_state::{command::PasswordKeys, directory::Account, ids::AccountNumber};
 
 use crate::{
+    audit::{
+        Actor, AuditAction, AuditEvent, AuditLog,
+        names::{REJECTED, denial_name, known_account},
+    },
     close::CloseReason,
     room::RoomView,
     sign_in::{SignIns, token_job::ProviderUser},
@@ -42,11 +48,13 @@ impl SignIns {
     pub(crate) fn http_password_parameters(
         &self,
         room: &RoomView,
+        audit: &mut AuditLog,
         host: &str,
         account: &str,
     ) -> Result<([u8; 16], u32), HttpAuthError> {
         let account = room.account_for_sign_in(account);
-        self.check_attempt_limit(room, host, &account)?;
+        self.check_attempt_limit(room, host, &account)
+            .inspect_err(|error| audit_request(room, audit, host, &account, Some(error)))?;
         check_not_pending(room, &account)?;
         Ok(self.password_parameters(room, &account))
     }
@@ -54,6 +62,7 @@ impl SignIns {
     pub(crate) fn authenticate_http(
         &mut self,
         room: &RoomView,
+        audit: &mut AuditLog,
         host: &str,
         credentials: &HttpCredentials,
     ) -> Result<AccountNumber, HttpAuthError> {
@@ -64,20 +73,14 @@ impl SignIns {
             HttpCredentials::ProviderUser(user) => account_by_provider_user(room, user),
             HttpCredentials::ResumeToken(text) => account_by_resume_token(room, text),
         };
-        let name = account?.name.to_string();
-        check_not_pending(room, &name)?;
-        if room.is_guest_account(&name) {
-            return Err(forbidden(GUESTS_NOT_ALLOWED));
-        }
-        if room.replicas.directory().find_ban_for_client(&name, host, Some(&name), room.now.unix_ms).is_some()
-        {
-            return Err(forbidden("You are banned from this server"));
-        }
-        let token =
-            if let HttpCredentials::ProviderUser(user) = credentials { Some(user.token()) } else { None };
-        room.admit_account(&name, token.as_ref()).map_err(|reason| forbidden(&reason.text()))?;
-        let number = room.replicas.directory().account_number(&name);
-        number.ok_or_else(|| forbidden("Uploads are unavailable until all nodes are upgraded"))
+        let name = match (&account, credentials) {
+            (Ok(account), _) => Cow::Borrowed(&*account.name),
+            (Err(_), HttpCredentials::Password { account, .. }) => room.account_for_sign_in(account),
+            (Err(_), _) => Cow::Borrowed(""),
+        };
+        let result = account.and_then(|_| admit_request(room, host, &name, credentials));
+        audit_request(room, audit, host, &name, result.as_ref().err());
+        result
     }
 
     fn check_attempt_limit(&self, room: &RoomView, host: &str, account: &str) -> Result<(), HttpAuthError> {
@@ -104,6 +107,52 @@ impl SignIns {
         };
         Ok(account)
     }
+}
+
+/// Checks that the account `name`, whose credentials are valid, may upload files.
+fn admit_request(
+    room: &RoomView,
+    host: &str,
+    name: &str,
+    credentials: &HttpCredentials,
+) -> Result<AccountNumber, HttpAuthError> {
+    check_not_pending(room, name)?;
+    if room.is_guest_account(name) {
+        return Err(forbidden(GUESTS_NOT_ALLOWED));
+    }
+    if room.replicas.directory().find_ban_for_client(name, host, Some(name), room.now.unix_ms).is_some() {
+        return Err(forbidden("You are banned from this server"));
+    }
+    let token = if let HttpCredentials::ProviderUser(user) = credentials { Some(user.token()) } else { None };
+    room.admit_account(name, token.as_ref()).map_err(|reason| forbidden(&reason.text()))?;
+    let number = room.replicas.directory().account_number(name);
+    number.ok_or_else(|| forbidden("Uploads are unavailable until all nodes are upgraded"))
+}
+
+/// Logs the authentication of a request. `account` is empty if a token belongs to no account.
+fn audit_request(
+    room: &RoomView,
+    audit: &mut AuditLog,
+    host: &str,
+    account: &str,
+    error: Option<&HttpAuthError>,
+) {
+    let failure = match error {
+        None => None,
+        // The caller retries.
+        Some(HttpAuthError::AccountPending(_)) => return,
+        Some(HttpAuthError::WrongCredentials(_)) => Some(denial_name(&CloseReason::WrongPassword)),
+        Some(HttpAuthError::TooManyAttempts(_)) => Some(denial_name(&CloseReason::TooManyWrongPasswords)),
+        Some(HttpAuthError::Forbidden(_)) if account.is_empty() => Some("invalid-token"),
+        Some(HttpAuthError::Forbidden(_)) => {
+            Some(room.admit_account(account, None).err().as_ref().map_or(REJECTED, denial_name))
+        }
+    };
+    let actor = Actor { account: known_account(room, account), nick: None, address: Some(host.to_owned()) };
+    audit.record(AuditEvent {
+        failure,
+        ..AuditEvent::new(AuditAction::SignIn).by(actor).with_detail("upload")
+    });
 }
 
 fn check_not_pending(room: &RoomView, account: &str) -> Result<(), HttpAuthError> {

@@ -9,6 +9,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::names::{REJECTED, denial_name},
     clients::context::CommandContext,
     close::CloseReason,
     connection::sign_in::{AuthMethod, CheckPurpose, SaslStep},
@@ -54,7 +55,10 @@ impl SignIns {
     ) {
         match result {
             Ok(person) => self.sign_in_provider_user(cx, person),
-            Err(text) => reject_token(cx, &text),
+            Err(text) => {
+                cx.audit_failed_sign_in("", "invalid-token");
+                reject_token(cx, &text);
+            }
         }
     }
 
@@ -71,12 +75,28 @@ impl SignIns {
                 if let Err(reason @ (CloseReason::AccountSuspended | CloseReason::TokenRevoked)) =
                     cx.room.admit_account(&signed_in.account, Some(&person.token())) =>
             {
+                cx.audit_failed_sign_in(&signed_in.account, denial_name(&reason));
                 reject_token(cx, &reason.text())
             }
             Ok(signed_in) => complete_sign_in(cx, signed_in, AuthMethod::Sasl),
-            Err(text) => reject_token(cx, &text),
+            Err(text) => {
+                audit_rejected_user(cx, &person);
+                reject_token(cx, &text);
+            }
         }
     }
+}
+
+/// Logs the failed sign-in of a user who has a valid token, and may have no account.
+fn audit_rejected_user<Who>(cx: &mut CommandContext<'_, Who>, person: &ProviderUser) {
+    let token = person.token();
+    let account = token
+        .identities
+        .iter()
+        .find_map(|identity| cx.room.replicas.directory().account_of_identity(identity));
+    let name = account.map_or("", |account| &account.name);
+    let denial = cx.room.admit_account(name, Some(&token)).err();
+    cx.audit_failed_sign_in(name, denial.as_ref().map_or(REJECTED, denial_name));
 }
 
 fn resolve_provider_account<Who>(

@@ -7,6 +7,10 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{
+        AuditAction,
+        names::{REJECTED, denial_name},
+    },
     clients::context::CommandContext,
     close::CloseReason,
     connection::{
@@ -40,7 +44,7 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
         Ok(()) => {}
         // The ban rejects the session instead. After a failed sign-in, many clients would continue as a guest.
         Err(CloseReason::Banned(_)) if cx.connection().is_registering() => {}
-        Err(reason) => return reject_password(cx, &CheckPurpose::SignIn(via), reason),
+        Err(reason) => return reject_password(cx, &signed_in.account, &CheckPurpose::SignIn(via), reason),
     }
     // Users who shared an account would also share its direct messages.
     if cx.room.is_guest_account(&signed_in.account) {
@@ -49,22 +53,26 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
             return reply_signed_in(cx, &signed_in.account, &via);
         }
         let text = "Everybody has the password of this account, so nobody can sign in to it";
+        cx.audit_failed_sign_in(&signed_in.account, REJECTED);
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), text);
     }
     let account = cx.room.replicas.directory().account(&signed_in.account);
     if cx.connection().is_registering() {
+        cx.audit_sign_in(&signed_in);
         let account = signed_in.account.clone();
         cx.connection_mut().registration().signed_in = Some(signed_in);
         return reply_signed_in(cx, &account, &via);
     }
     // The first sign-in with an identity provider creates the account.
     if let Some(reason) = cx.room.room_full_reason().filter(|_| account.is_none()) {
+        cx.audit_failed_sign_in(&signed_in.account, REJECTED);
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), reason);
     }
     if is_charged_as_former_guest(cx, &signed_in.account)
         && let Err(text) = cx.charge_storage_quota(StoredItem::FormerGuest)
     {
         let text = format!("{text}, or sign in while you connect");
+        cx.audit_failed_sign_in(&signed_in.account, REJECTED);
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), &text);
     }
     cx.propose_account_command(DirectoryCommand::SignIn(signed_in), PendingKind::SignIn(via));
@@ -107,9 +115,15 @@ pub(crate) fn reply_signed_in<Who>(cx: &mut CommandContext<'_, Who>, account: &s
 /// connection, because the client cannot retry.
 pub(super) fn reject_password<Who>(
     cx: &mut CommandContext<'_, Who>,
+    account: &str,
     purpose: &CheckPurpose,
     reason: CloseReason,
 ) {
+    if *purpose == CheckPurpose::ServerOperator {
+        cx.audit_failure(AuditAction::GrantOperator, account, denial_name(&reason));
+    } else {
+        cx.audit_failed_sign_in(account, denial_name(&reason));
+    }
     reply_not_signed_in(cx, purpose, &reason.text());
     if matches!(purpose, CheckPurpose::SignIn(AuthMethod::Pass) | CheckPurpose::ServerPassword) {
         cx.close(reason);
@@ -137,6 +151,7 @@ pub(crate) fn become_server_operator<Who>(cx: &mut CommandContext<'_, Who>, acco
     let directory = cx.room.replicas.directory();
     let Some(account) = directory.account(account).filter(|account| cx.room.may_be_server_operator(account))
     else {
+        cx.audit_denial(AuditAction::GrantOperator, account);
         return cx.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], NOT_AN_OPERATOR);
     };
     cx.propose_account_command(
@@ -146,5 +161,6 @@ pub(crate) fn become_server_operator<Who>(cx: &mut CommandContext<'_, Who>, acco
 }
 
 pub(super) fn admit_as_guest<Who>(cx: &mut CommandContext<'_, Who>, guests: SignedIn) {
+    cx.audit_sign_in(&guests);
     cx.connection_mut().registration().guest_sign_in = Some(guests);
 }

@@ -4,6 +4,7 @@ use chat_protocol::numeric;
 use chat_state::command::{DirectoryCommand, PasswordKeys};
 
 use crate::{
+    audit::{AuditAction, names::SignInMethod},
     clients::context::CommandContext,
     close::CloseReason,
     connection::{
@@ -40,8 +41,9 @@ impl SignIns {
         password: &str,
         purpose: CheckPurpose,
     ) {
+        cx.connection_mut().sign_in.method = SignInMethod::Password;
         if !self.may_try_password(cx, account) {
-            return reject_password(cx, &purpose, CloseReason::TooManyWrongPasswords);
+            return reject_password(cx, account, &purpose, CloseReason::TooManyWrongPasswords);
         }
         self.hash_password(cx, account, password, self.password_parameters(cx.room, account), purpose);
     }
@@ -62,6 +64,7 @@ impl SignIns {
         password: &str,
         purpose: CheckPurpose,
     ) {
+        cx.connection_mut().sign_in.method = SignInMethod::Password;
         let mut salt = [0; 16];
         cx.random().fill(&mut salt);
         self.hash_password(cx, "", password, (salt, cx.room.config.password_iterations), purpose);
@@ -100,12 +103,13 @@ impl SignIns {
             {
                 cx.close(reason)
             }
-            CheckPurpose::ResetPassword(_)
+            CheckPurpose::ResetPassword(account)
                 if !cx
                     .connection()
                     .identity()
                     .is_some_and(|identity| cx.room.is_server_operator(identity.user)) =>
             {
+                cx.audit_denial(AuditAction::ChangePassword, &account);
                 cx.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
             }
             CheckPurpose::Register(via) => {
@@ -122,7 +126,7 @@ impl SignIns {
                 cx.propose_account_command(command, kind);
             }
             purpose if !self.may_try_password(cx, &check.account) => {
-                reject_password(cx, &purpose, CloseReason::TooManyWrongPasswords);
+                reject_password(cx, &check.account, &purpose, CloseReason::TooManyWrongPasswords);
             }
             purpose => {
                 let account = cx.room.replicas.directory().account(&check.account);
@@ -134,7 +138,7 @@ impl SignIns {
                     (Some(signed_in), _) => become_server_operator(cx, &signed_in.account),
                     (None, purpose) => {
                         self.record_wrong_password(cx, &check.account);
-                        reject_password(cx, &purpose, CloseReason::WrongPassword);
+                        reject_password(cx, &check.account, &purpose, CloseReason::WrongPassword);
                     }
                 }
             }

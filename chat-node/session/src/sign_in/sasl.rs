@@ -5,6 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_protocol::{Capability, Line, LineWriter, casemap, numeric};
 
 use crate::{
+    audit::names::{NOT_PERMITTED, SignInMethod, denial_name},
     clients::context::CommandContext,
     close::CloseReason,
     connection::sign_in::{AuthMethod, CheckPurpose, SaslExchange, SaslStep, Scram},
@@ -58,7 +59,7 @@ impl SignIns {
                 STANDARD.decode(&exchange.received).ok().and_then(|bytes| String::from_utf8(bytes).ok());
             match message {
                 Some(message) => self.handle_sasl_response(cx, exchange.next, message),
-                None => cx.send_numeric(numeric::ERR_SASLFAIL, &[]),
+                None => reject_response(cx, "", "malformed"),
             }
         }
     }
@@ -75,30 +76,31 @@ impl SignIns {
                 sign_ins.handle_sasl_response(cx, next, message);
             });
         } else if self.continue_exchange(cx, next, &message).is_none() {
-            cx.send_numeric(numeric::ERR_SASLFAIL, &[]);
+            reject_response(cx, "", "malformed");
         }
     }
 
-    /// Runs the step `next` of the exchange. Returns `None` if the response is malformed or
-    /// authentication fails.
+    /// Runs the step `next` of the exchange. Returns `None` if the response is malformed.
     fn continue_exchange<Who>(
         &mut self,
         cx: &mut CommandContext<'_, Who>,
         next: SaslStep,
         message: &str,
     ) -> Option<()> {
+        cx.connection_mut().sign_in.method = sign_in_method(&next);
         match next {
             // The message is an optional authorization identity, which must match the account.
             SaslStep::External => {
                 let certificate = cx.connection().client_info.certificate?;
-                let account = cx.room.replicas.directory().account_of_certificate(&certificate)?;
-                if !message.is_empty()
-                    && !casemap::eq_ignore_case(&cx.room.account_for_sign_in(message), &account.name)
-                {
-                    return None;
+                let is_requested = |name: &str| {
+                    message.is_empty() || casemap::eq_ignore_case(&cx.room.account_for_sign_in(message), name)
+                };
+                match cx.room.replicas.directory().account_of_certificate(&certificate) {
+                    Some(account) if is_requested(&account.name) => {
+                        complete_sign_in(cx, password_sign_in(account), AuthMethod::Sasl)
+                    }
+                    _ => reject_response(cx, message, "invalid-certificate"),
                 }
-                let signed_in = password_sign_in(account);
-                complete_sign_in(cx, signed_in, AuthMethod::Sasl);
             }
             SaslStep::Device => sign_in_by_token(cx, message),
             SaslStep::Bearer => self.verify_token(cx, message),
@@ -159,6 +161,7 @@ impl SignIns {
     fn check_scram_attempt<Who>(&self, cx: &mut CommandContext<'_, Who>, account: &str) -> bool {
         let is_allowed = self.may_try_password(cx, account);
         if !is_allowed {
+            cx.audit_failed_sign_in(account, denial_name(&CloseReason::TooManyWrongPasswords));
             cx.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], &CloseReason::TooManyWrongPasswords.text());
         }
         is_allowed
@@ -184,7 +187,8 @@ impl SignIns {
         let (Some(signature), Some((_, signed_in)), true) = (signature, scram.credentials, is_same_exchange)
         else {
             self.record_wrong_password(cx, &scram.account);
-            return None;
+            reject_response(cx, &scram.account, denial_name(&CloseReason::WrongPassword));
+            return Some(());
         };
         send_sasl_challenge(cx, SaslStep::ScramEnd(signed_in), &format!("v={}", STANDARD.encode(signature)));
         Some(())
@@ -244,7 +248,24 @@ fn begin_exchange<Who>(cx: &mut CommandContext<'_, Who>, mechanism: &str) {
             return cx.send_numeric(numeric::ERR_SASLFAIL, &[]);
         }
     };
+    cx.connection_mut().sign_in.method = sign_in_method(&next);
     send_sasl_challenge(cx, next, "");
+}
+
+fn sign_in_method(step: &SaslStep) -> SignInMethod {
+    match step {
+        SaslStep::External => SignInMethod::Certificate,
+        SaslStep::Device => SignInMethod::DeviceToken,
+        SaslStep::Bearer | SaslStep::TokenRejected(_) => SignInMethod::Provider,
+        SaslStep::Plain => SignInMethod::Password,
+        SaslStep::ScramFirst | SaslStep::ScramFinal(_) | SaslStep::ScramEnd(_) => SignInMethod::Scram,
+    }
+}
+
+/// Sends `ERR_SASLFAIL`. Only the audit log gets the `reason`.
+fn reject_response<Who>(cx: &mut CommandContext<'_, Who>, account: &str, reason: &'static str) {
+    cx.audit_failed_sign_in(account, reason);
+    cx.send_numeric(numeric::ERR_SASLFAIL, &[]);
 }
 
 /// Sends a SASL challenge, and records `next` as the step that handles the client's response.
@@ -270,6 +291,7 @@ fn check_authzid<Who>(cx: &mut CommandContext<'_, Who>, authzid: &str, account: 
         || casemap::eq_ignore_case(&cx.room.account_for_sign_in(authzid), account)
         || casemap::eq_ignore_case(authzid, &cx.client_name());
     if !is_own {
+        cx.audit_failed_sign_in(account, NOT_PERMITTED);
         let text = "Nobody can sign in for somebody else: leave the authorization identity empty";
         cx.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text);
     }

@@ -66,6 +66,7 @@ impl Worker {
     pub fn on_request_rejected(&mut self, origin: Option<Origin>, command: &Command, reason: &str, now: Now) {
         self.room.now = now;
         self.clients.counters.rejected_requests += 1;
+        self.clients.audit.on_rejected(&self.room, origin, command);
         self.fail_request(origin, command, Some(reason));
         self.run_ready_connections();
     }
@@ -96,7 +97,9 @@ impl Worker {
         for proposal in &entry.proposals {
             self.resumes.capture_pre_attach_state(&proposal.command, self.room.replicas.directory());
             self.delivery.capture_visibility_before_removal(&self.room, shard, &proposal.command);
+            let drafts = self.clients.audit.before_apply(&self.room, proposal);
             let outcome = self.room.replicas.apply(shard, proposal);
+            self.clients.audit.after_apply(&self.room, proposal, drafts, &outcome);
             let change = self.registration_change(proposal, &outcome);
             self.handle_outcome(shard, proposal, outcome);
             self.update_registration(change);

@@ -31,7 +31,7 @@ impl Worker {
         now: Now,
     ) -> Result<([u8; 16], u32), HttpAuthError> {
         self.room.now = now;
-        self.sign_ins.http_password_parameters(&self.room, host, account)
+        self.sign_ins.http_password_parameters(&self.room, &mut self.clients.audit, host, account)
     }
 
     /// Authenticates an HTTP request from `host`, and returns the account's number. Rejects guests and banned users.
@@ -42,7 +42,7 @@ impl Worker {
         now: Now,
     ) -> Result<AccountNumber, HttpAuthError> {
         self.room.now = now;
-        self.sign_ins.authenticate_http(&self.room, host, credentials)
+        self.sign_ins.authenticate_http(&self.room, &mut self.clients.audit, host, credentials)
     }
 
     /// Starts posting a webhook's message. [`Self::take_hook_results`] returns the result.

@@ -20,6 +20,7 @@ use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation}
 use contract::deletion::PendingDeletions;
 
 use crate::{
+    audit::AuditEvent,
     clients::Clients,
     commands::feature_tokens::{broadcast_feature_tokens, feature_tokens},
     config::SessionConfig,
@@ -145,6 +146,11 @@ impl Worker {
 
     pub fn channels(&self) -> &[ChannelShard] {
         self.room.replicas.channels()
+    }
+
+    /// Returns the audit events since the last call, oldest first.
+    pub fn take_audit_events(&mut self) -> Vec<AuditEvent> {
+        self.clients.audit.take_events()
     }
 
     pub fn counters(&self) -> Counters {

@@ -69,6 +69,7 @@ impl Worker {
             Some(RegistrationChange::Registered(incarnation)) => {
                 // Another worker may have learned first, from another shard, that the node was declared dead.
                 self.end_incarnation();
+                self.clients.audit.cancel_all();
                 self.room.incarnation = Some(incarnation);
                 self.next_nonce = self.next_nonce.wrapping_add(NONCE_STEP);
             }

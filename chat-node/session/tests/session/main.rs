@@ -2,6 +2,7 @@
 //! provides.
 
 mod archives;
+mod audit;
 mod backlog;
 mod broadcasts;
 mod files;

@@ -74,7 +74,11 @@ pub(crate) async fn handle_request(
         if is_redirect {
             provider.authorization_url(&text).map(redirect)
         } else {
-            provider.exchange_code(&text).map(token_response)
+            let token = provider.exchange_code(&text);
+            if token.is_err() {
+                crate::audit::record_failed_sign_in(client, "provider", "code-exchange-failed");
+            }
+            token.map(token_response)
         }
     });
     match task.await {

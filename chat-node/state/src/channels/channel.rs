@@ -398,7 +398,7 @@ impl Channel {
         }
     }
 
-    pub(super) fn rank(&self, user: UserId) -> Option<MemberRank> {
+    pub fn rank(&self, user: UserId) -> Option<MemberRank> {
         self.member(user).and_then(Member::highest_prefix)
     }
 

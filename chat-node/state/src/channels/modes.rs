@@ -22,7 +22,6 @@ const MAX_MODE_CHANGES: usize = 64;
 struct ModeContext<'a> {
     by: &'a Arc<str>,
     user: UserId,
-    rank: Option<MemberRank>,
     /// The user's highest rank that does not depend on server operator status.
     unprivileged_rank: Option<MemberRank>,
     /// The user's highest rank that depends neither on that status nor on the account's rank.
@@ -59,9 +58,7 @@ impl ChannelShard {
         let context = ModeContext {
             by: prefix,
             user,
-            rank,
-            unprivileged_rank: member
-                .and_then(|member| member.ranks.without(sources.from_server_operator).highest()),
+            unprivileged_rank: self.rank_without_server_operator(found, user),
             independent_rank: member.and_then(|member| sources.independent_rank(member)),
             at_ms: self.state.common.time_ms,
             limits: self.state.common.settings.limits,
@@ -70,7 +67,7 @@ impl ChannelShard {
         let mut effective = Vec::new();
         let mut refused = None;
         for change in changes {
-            let allowed = self.check_mode_permission(self.require_channel(channel)?, change, &context);
+            let allowed = self.check_mode_permission(self.require_channel(channel)?, change, user, rank);
             let outcome = allowed.and_then(|()| match change {
                 ModeChange::Flood { limit } => self.set_flood_limit(channel, *limit),
                 &ModeChange::Member { prefix, user, set, .. }
@@ -97,14 +94,21 @@ impl ChannelShard {
         })
     }
 
-    /// Checks that the user's rank is high enough for a mode change.
-    fn check_mode_permission(
+    /// Returns a member's highest rank that does not depend on server operator status.
+    pub fn rank_without_server_operator(&self, channel: &Channel, user: UserId) -> Option<MemberRank> {
+        let sources = self.tables.right_sources.get(channel.id, user);
+        channel.member(user)?.ranks.without(sources.from_server_operator).highest()
+    }
+
+    /// Checks that `rank` is high enough for `user` to make a mode change.
+    pub fn check_mode_permission(
         &self,
         channel: &Channel,
         change: &ModeChange,
-        context: &ModeContext<'_>,
+        user: UserId,
+        rank: Option<MemberRank>,
     ) -> Result<(), Refusal> {
-        let ModeContext { user, rank, level, .. } = *context;
+        let level = self.level();
         let needed = match change {
             ModeChange::Flag { .. }
             | ModeChange::Key { .. }

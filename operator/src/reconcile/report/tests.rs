@@ -239,6 +239,14 @@ fn pod_problems_are_reported_with_a_remedy() {
             }]}),
             "pod a-0 cannot be scheduled: 0/3 nodes are available",
         ),
+        (
+            json!({"phase": "Running", "containerStatuses": [{
+                "name": "chat-node", "ready": false, "restartCount": 2, "image": "x", "imageID": "",
+                "state": {"running": {}},
+                "lastState": {"terminated": {"exitCode": 137, "message": "2026-01-01T00:00:00Z  INFO log=audit account=ann\n"}},
+            }]}),
+            "pod a-0 exited with code 137 (Error); see `kubectl logs a-0 --previous --namespace default`",
+        ),
         (json!({"phase": "Pending"}), "pod a-0 is starting"),
     ];
     for (status, text) in cases {

@@ -7,6 +7,7 @@ use chat_protocol::UnixMillis;
 use chat_state::channels::{Channel, MAX_ARCHIVED_CHANNELS, action::UserAction};
 
 use crate::{
+    audit::privileges::ChannelData,
     clients::context::CommandContext,
     commands::{
         account_channels::announce_account_to_shard,
@@ -99,6 +100,7 @@ pub(super) fn list_archived_channels(cx: &mut CommandContext<'_>, filter: &str) 
     };
     cx.notice_from(Service::ChanServ, &summary);
     for (channel, archive) in found.into_iter().take(ARCHIVES_PER_PAGE) {
+        cx.audit_channel_read(&channel.name, ChannelData::Topic);
         let time = UnixMillis(archive.archived_at_ms).to_string();
         let date = time.split_once('T').map_or(&*time, |(date, _)| date);
         let line = format!("{} ({date}, by {}) {}", channel.name, archive.archived_by, topic_of(channel));

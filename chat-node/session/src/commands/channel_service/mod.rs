@@ -13,6 +13,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::{AuditAction, names::REJECTED, privileges::ChannelData},
     clients::context::CommandContext,
     commands::{
         archives::archived_message,
@@ -90,6 +91,7 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
     let own_channel =
         cx.room.replicas.channel(name).filter(|channel| is_founder(channel) || may_archive(channel));
     let Some(channel) = own_channel.or_else(|| require_channel(cx, name)) else {
+        audit_rejection(cx, &command, name, &words[2..]);
         return LineOutcome::Done;
     };
     if !cx.ensure_shard_access(&[channel.id.shard]) {
@@ -114,11 +116,15 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
         }
         ("ACCESS", [] | ["LIST" | "list"]) => list_access(cx, &context),
         ("ACCESS", [change, account, rank @ ..]) => change_access(cx, &context, change, account, rank),
-        ("INFO", _) => Err(describe_registration(cx.room, &channel)),
+        ("INFO", _) => {
+            cx.audit_channel_read(name, ChannelData::Registration);
+            Err(describe_registration(cx.room, &channel))
+        }
         ("DROP" | "UNREGISTER", _) => unregister_channel(cx, &context),
         _ => Err("Write /msg ChanServ HELP for what you can ask.".to_owned()),
     };
     if let Err(text) = result {
+        audit_rejection(cx, &command, name, &words[2..]);
         cx.notice_from(Service::ChanServ, &text);
     }
     LineOutcome::Done
@@ -159,6 +165,22 @@ fn require_founder(cx: &CommandContext<'_>, context: &ChanServContext<'_>) -> Re
         return Err(format!("Only {}, who registered {}, can do that.", founder.name, context.channel.name));
     }
     Ok(founder.clone())
+}
+
+/// Logs a rejected command if it would have changed rights. `params` are the words after the channel.
+fn audit_rejection(cx: &mut CommandContext<'_>, command: &str, channel: &str, params: &[&str]) {
+    let (action, target) = match (command, params) {
+        ("ARCHIVE", _) => (AuditAction::ArchiveChannel, None),
+        ("REOPEN" | "UNARCHIVE", _) => (AuditAction::ReopenChannel, None),
+        ("REGISTER", _) => (AuditAction::RegisterChannel, None),
+        ("KEEP", _) => (AuditAction::KeepChannel, None),
+        ("DROP" | "UNREGISTER", _) => (AuditAction::DropChannel, None),
+        ("TRANSFER", _) => (AuditAction::TransferChannel, params.first()),
+        ("OP" | "HALFOP" | "VOICE", _) => (AuditAction::ChangeRank, params.first()),
+        ("ACCESS", [_, account, ..]) => (AuditAction::ChangeAccess, Some(account)),
+        _ => return,
+    };
+    cx.audit_failure_in(channel, action, target.unwrap_or(&""), REJECTED);
 }
 
 fn find_registration<'a>(room: &'a RoomView, channel: &ChannelRef) -> Result<&'a Registration, String> {

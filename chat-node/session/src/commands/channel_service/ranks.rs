@@ -14,8 +14,10 @@ use chat_state::{
 };
 
 use crate::{
+    audit::AuditAction,
     clients::context::CommandContext,
     commands::channel_service::{ChanServContext, change_registration, find_registration, require_founder},
+    lines::rank_name,
     log::ProposalQueue,
     rate_limits::storage_quota::StoredItem,
     room::{RoomView, replicas::ChannelRef},
@@ -63,7 +65,9 @@ pub(super) fn promote_member(
     if cx.check_writable(Service::ChanServ.name())
         && let Some(command) = command
     {
-        cx.propose_untracked(channel.shard, None, command);
+        // The origin lets the audit log attribute the change to the requester.
+        let origin = cx.next_origin();
+        cx.propose_untracked(channel.shard, Some(origin), command);
     }
     Ok(())
 }
@@ -74,7 +78,11 @@ pub(super) fn list_access(cx: &mut CommandContext<'_>, context: &ChanServContext
     let has_access = cx.room.rank_of_account(cx.identity.user, context.channel).is_some()
         || editor_rank(cx, context).is_some();
     if !has_access && !cx.room.is_server_operator(cx.identity.user) {
+        cx.audit_denial_in(name, AuditAction::ReadChannel, "");
         return Err(format!("Only those who have access to {name} can see the list."));
+    }
+    if !has_access {
+        cx.audit_privileged_read("access-list", Some(name), None);
     }
     let founder = find_registration(cx.room, context.channel)
         .ok()
@@ -209,16 +217,6 @@ pub(super) fn parse_rank(word: &str) -> Option<MemberRank> {
         "HALFOP" => Some(MemberRank::HalfOperator),
         "VOICE" => Some(MemberRank::Voice),
         _ => None,
-    }
-}
-
-fn rank_name(rank: MemberRank) -> &'static str {
-    match rank {
-        MemberRank::Founder => "founder",
-        MemberRank::Admin => "admin",
-        MemberRank::Operator => "operator",
-        MemberRank::HalfOperator => "half-operator",
-        MemberRank::Voice => "voice",
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use contract::process::is_audit_line;
 use serde_json::{Map, Value};
 
 use super::REDACTED;
@@ -103,14 +104,18 @@ impl Redactor {
         sanitize_line(&redact_url_credentials(&redact_private_fields(&line)))
     }
 
-    /// Redacts a log in text or JSON format, and drops its DEBUG and TRACE entries.
+    /// Redacts a log in text or JSON format, and drops its audit events and its DEBUG and TRACE entries.
     pub(super) fn redact_log(&self, log: &str) -> String {
         let mut cleaned = String::new();
         let (mut skips, mut follows_panic) = (false, false);
-        // The log may start in the middle of a verbose entry, whose remaining lines must be dropped.
+        // The log may start in the middle of a verbose entry or an audit event, whose remainder must be dropped.
         let first_entry = log.lines().position(|line| parse_level(line).is_some());
         let is_verbose = log.lines().filter_map(parse_level).any(|level| VERBOSE_LEVELS.contains(&level));
-        for line in log.lines().skip(first_entry.filter(|_| is_verbose).unwrap_or_default()) {
+        let has_dropped_entries = is_verbose || log.lines().any(is_audit_line);
+        for line in log.lines().skip(first_entry.filter(|_| has_dropped_entries).unwrap_or_default()) {
+            if is_audit_line(line) {
+                continue;
+            }
             if line.contains(STORE_CRASH_MARKER) {
                 return cleaned + "The store crashed. Crash report: " + REDACTED + "\n";
             }

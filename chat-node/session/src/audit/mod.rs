@@ -159,14 +159,14 @@ impl AuditLog {
             match (draft, effect) {
                 (Draft::Always(event), _)
                 | (Draft::IfSignedIn(event), Opened { .. } | SessionOpened { .. } | AccountChanged { .. }) => {
-                    self.record(event)
+                    self.record(event);
                 }
                 (Draft::Modes(template, _), ModeChanged { changes, .. }) => {
-                    self.record_modes(room, &template, changes)
+                    self.record_modes(room, &template, changes);
                 }
                 // Synchronising a member's ranks removes the member if its access has ended.
                 (Draft::Modes(template, _), Kicked { .. }) => {
-                    self.record(AuditEvent { action: AuditAction::Kick, ..template })
+                    self.record(AuditEvent { action: AuditAction::Kick, ..template });
                 }
                 (Draft::IfRefused(_) | Draft::IfSignedIn(_) | Draft::Modes(..), _) => {}
             }
@@ -177,7 +177,7 @@ impl AuditLog {
         for draft in drafts {
             match draft {
                 Draft::Always(event) | Draft::IfRefused(event) | Draft::Modes(event, []) => {
-                    self.record(event.failed(reason))
+                    self.record(event.failed(reason));
                 }
                 Draft::Modes(template, changes) => self.record_modes(room, &template.failed(reason), changes),
                 Draft::IfSignedIn(_) => {}

@@ -6,7 +6,7 @@ use chat_state::{
     ids::UserId,
 };
 
-use crate::room::RoomView;
+use crate::room::{RoomView, replicas::ChannelRef};
 
 /// The data of a channel that a command reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,6 +19,7 @@ pub(crate) enum ChannelData {
     Bans,
     /// The lists `+e` and `+I`.
     Exceptions,
+    AccessList,
     Registration,
 }
 
@@ -31,6 +32,7 @@ impl ChannelData {
             Self::Members => "members",
             Self::Modes => "modes",
             Self::Bans | Self::Exceptions => "masks",
+            Self::AccessList => "access-list",
             Self::Registration => "registration",
         }
     }
@@ -50,6 +52,11 @@ pub(crate) fn read_needs_server_operator(
     match data {
         ChannelData::Exceptions => {
             shard.rank_without_server_operator(channel, user) < Some(MemberRank::HalfOperator)
+        }
+        ChannelData::AccessList => {
+            let is_editor = room.has_account_ranks(channel.id.shard)
+                && shard.rank_without_server_operator(channel, user) >= Some(MemberRank::Operator);
+            !is_editor && room.rank_of_account(user, &ChannelRef::new(channel)).is_none()
         }
         ChannelData::Members => is_secret && has_bypassed_admission,
         _ if shard.is_archived(channel.id) => !room.replicas.is_archive_reader(user, channel),

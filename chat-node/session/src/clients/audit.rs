@@ -80,14 +80,9 @@ impl<Who> CommandContext<'_, Who> {
 
 impl CommandContext<'_> {
     /// Logs that the user reads `data`, which only server operator status allows.
-    pub(crate) fn audit_privileged_read(
-        &mut self,
-        data: &str,
-        channel: Option<&str>,
-        target: Option<String>,
-    ) {
+    pub(crate) fn audit_privileged_read(&mut self, data: &str, target: Option<String>) {
         let event = self.proposer().privileged_event(AuditAction::Read).with_detail(data);
-        self.clients.audit.record(AuditEvent { channel: channel.map(str::to_owned), target, ..event });
+        self.clients.audit.record(AuditEvent { target, ..event });
     }
 
     /// Logs a read of the channel `name` if only server operator status allows it.
@@ -96,7 +91,8 @@ impl CommandContext<'_> {
             && let Some(channel) = self.room.replicas.find_channel(name)
             && read_needs_server_operator(self.room, self.identity.user, channel, data)
         {
-            self.audit_privileged_read(data.name(), Some(&channel.name), None);
+            let event = self.proposer().privileged_event(AuditAction::Read);
+            self.clients.audit.record(event.in_channel(&channel.name).with_detail(data.name()));
         }
     }
 }

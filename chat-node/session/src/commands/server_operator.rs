@@ -196,7 +196,7 @@ pub(super) fn list_server_bans(cx: &mut CommandContext<'_>) {
     if !cx.room.is_server_operator(cx.identity.user) {
         return cx.audit_denial(AuditAction::Read, "");
     }
-    cx.audit_privileged_read("server-bans", None, None);
+    cx.audit_privileged_read("server-bans", None);
     for ban in cx.room.replicas.directory().server_bans() {
         let until = ban.until_ms.map_or_else(|| "*".to_owned(), |ms| UnixMillis(ms).to_string());
         let text = format!("{} (by {})", ban.reason, ban.set_by);

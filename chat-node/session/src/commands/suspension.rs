@@ -48,7 +48,7 @@ pub(super) fn list_suspended(cx: &mut CommandContext<'_>, first: &str) {
     if !check_may_suspend(cx, AuditAction::Read, "") {
         return;
     }
-    cx.audit_privileged_read("suspensions", None, None);
+    cx.audit_privileged_read("suspensions", None);
     let first = first.to_ascii_lowercase();
     let mut accounts = cx.room.replicas.directory().suspended_accounts().skip_while(|name| **name < *first);
     for name in accounts.by_ref().take(MAX_LISTED_ACCOUNTS) {

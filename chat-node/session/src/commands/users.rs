@@ -93,7 +93,7 @@ fn send_whois_reply(cx: &mut CommandContext<'_>, requester: UserId, target: User
     if requester == target || cx.room.is_server_operator(requester) {
         let address = cx.room.replicas.directory().address_of(target, user);
         if requester != target && address != user.host {
-            cx.audit_privileged_read("address", None, user_name(cx.room, target));
+            cx.audit_privileged_read("address", user_name(cx.room, target));
         }
         cx.send_numeric(numeric::RPL_WHOISACTUALLY, &[nick, address]);
     }

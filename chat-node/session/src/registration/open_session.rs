@@ -202,7 +202,7 @@ impl Registrations {
                 deny_session(room, clients, id, CloseReason::AccountChanged);
             }
             _ if let Some(reason) = CloseReason::from_admission_refusal(refusal) => {
-                deny_session(room, clients, id, reason)
+                deny_session(room, clients, id, reason);
             }
             Refusal::ListFull => clients.close(room, id, CloseReason::TooManySessions),
             _ => clients.for_connection(room, id).send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
@@ -236,7 +236,7 @@ fn deny_session(room: &RoomView, clients: &mut Clients, id: ConnectionId, reason
     match &reason {
         CloseReason::Banned(text) => cx.send_numeric_with_text(numeric::ERR_YOUREBANNEDCREEP, &[], text),
         CloseReason::PasswordRequired | CloseReason::AccountRequired => {
-            cx.fail("*", "ACCOUNT_REQUIRED", &[], &reason.text())
+            cx.fail("*", "ACCOUNT_REQUIRED", &[], &reason.text());
         }
         _ => {}
     }

@@ -76,7 +76,7 @@ impl SignIns {
                     cx.room.admit_account(&signed_in.account, Some(&person.token())) =>
             {
                 cx.audit_failed_sign_in(&signed_in.account, denial_name(&reason));
-                reject_token(cx, &reason.text())
+                reject_token(cx, &reason.text());
             }
             Ok(signed_in) => complete_sign_in(cx, signed_in, AuthMethod::Sasl),
             Err(text) => {

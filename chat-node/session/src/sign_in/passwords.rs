@@ -101,7 +101,7 @@ impl SignIns {
             _ if let Some(Identity { user, session, .. }) = cx.connection().identity()
                 && let Err(reason) = cx.room.admit_session(user, session) =>
             {
-                cx.close(reason)
+                cx.close(reason);
             }
             CheckPurpose::ResetPassword(account)
                 if !cx

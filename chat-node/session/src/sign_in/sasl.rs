@@ -97,7 +97,7 @@ impl SignIns {
                 };
                 match cx.room.replicas.directory().account_of_certificate(&certificate) {
                     Some(account) if is_requested(&account.name) => {
-                        complete_sign_in(cx, password_sign_in(account), AuthMethod::Sasl)
+                        complete_sign_in(cx, password_sign_in(account), AuthMethod::Sasl);
                     }
                     _ => reject_response(cx, message, "invalid-certificate"),
                 }

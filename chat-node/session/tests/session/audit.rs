@@ -153,6 +153,7 @@ fn privileges_in_a_channel() {
         (root, "WHO #team", "operator.read by root as root #team members"),
         (root, "LIST", "operator.read by root as root #team topic"),
         (root, "MODE #team +o root", "channel.rank by root as root #team root +o"),
+        (root, "CS ACCESS #team", "operator.read by root as root #team access-list"),
         (root, "TOPIC #team :hush", "channel.topic by root as root #team"),
         (root, "CS ARCHIVE #team", "channel.archive by root as root #team"),
         (root, "CHATHISTORY LATEST #team * 5", "operator.read by root as root #team history"),

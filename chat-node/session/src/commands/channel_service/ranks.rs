@@ -14,7 +14,7 @@ use chat_state::{
 };
 
 use crate::{
-    audit::AuditAction,
+    audit::{AuditAction, privileges::ChannelData},
     clients::context::CommandContext,
     commands::channel_service::{ChanServContext, change_registration, find_registration, require_founder},
     lines::rank_name,
@@ -81,9 +81,7 @@ pub(super) fn list_access(cx: &mut CommandContext<'_>, context: &ChanServContext
         cx.audit_denial_in(name, AuditAction::ReadChannel, "");
         return Err(format!("Only those who have access to {name} can see the list."));
     }
-    if !has_access {
-        cx.audit_privileged_read("access-list", Some(name), None);
-    }
+    cx.audit_channel_read(name, ChannelData::AccessList);
     let founder = find_registration(cx.room, context.channel)
         .ok()
         .map(|found| (&*found.founder.name, MemberRank::Founder));

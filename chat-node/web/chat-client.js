@@ -853,9 +853,10 @@ export class ChatClient {
   #dispatch(event) {
     const next = reduce(this.state, event);
     if (next === this.state) return;
+    const haveConversationsChanged = next.buffers !== this.state.buffers || next.active !== this.state.active;
     this.state = next;
     this.#connection.prefer(next.active);
-    this.#saveConversations();
+    if (haveConversationsChanged) this.#saveConversations();
     if (next.nick !== '') this.#store.updateSoon(remembered(next));
     this.#reads.noteState();
     this.#profiles.noteState();

@@ -18,6 +18,7 @@ export function withReadingUpdated(previous, state) {
   const wasInView = isInView(previous, state.active);
   /** @type {State} */
   let next = isInView(state, state.active) && !wasInView ? withBuffer(state, state.active, markOpened) : state;
+  if (state.buffers === previous.buffers && state.preferences === previous.preferences) return next;
   for (const [key, buffer] of next.buffers) {
     const level = levelOf(state, key);
     const items = buffer.kind === 'direct' ? reconcileInvitations(state, buffer.items) : buffer.items;

@@ -1,9 +1,20 @@
 // Scenario helpers that sign in to an account from browsers and IRC clients.
 
+import fs from 'node:fs';
+import path from 'node:path';
+
 import { IrcClient } from './irc-client.mjs';
 import { until } from './wait.mjs';
 
 export const PASSWORD = 'correct-horse';
+
+/** Writes the files of managed accounts, and returns their directory. */
+export function writeManagedAccounts(world, accounts) {
+  const directory = path.join(world.node.folder, 'accounts');
+  fs.mkdirSync(directory);
+  for (const account of accounts) fs.writeFileSync(path.join(directory, account), PASSWORD);
+  return directory;
+}
 
 /** Waits until a managed account exists. A node reads its account files in the background, after it is ready. */
 export function waitForManagedAccount(world, account) {

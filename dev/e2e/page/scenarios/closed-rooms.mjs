@@ -1,9 +1,6 @@
 // Tests rooms in which administrators manage the accounts, such as that of manifests/examples/team.yaml.
 
-import fs from 'node:fs';
-import path from 'node:path';
-
-import { PASSWORD, submitPassword, waitForManagedAccount } from '../account.mjs';
+import { PASSWORD, submitPassword, waitForManagedAccount, writeManagedAccounts } from '../account.mjs';
 import { declareHook, postToHook } from '../hook.mjs';
 import { copyLink, reads, useTool, withoutRateLimit } from '../messages.mjs';
 import { clickNotification, hasNotifications, recordNotifications } from '../notifications.mjs';
@@ -13,10 +10,8 @@ export const team = {
   name: 'team-room',
   title: 'a team with managed accounts replies to an alert, and links to a message in a secret channel',
   async play(world) {
-    const directory = path.join(world.node.folder, 'accounts');
-    fs.mkdirSync(directory);
     const accounts = ['ann', 'ben'];
-    for (const account of accounts) fs.writeFileSync(path.join(directory, account), PASSWORD);
+    const directory = writeManagedAccounts(world, accounts);
     await withoutRateLimit(world, {
       resumeWindow: '2s',
       accounts: { required: true, registration: false, directory, operators: ['ann'] },

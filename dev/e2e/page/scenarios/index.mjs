@@ -10,6 +10,7 @@ import * as accounts from './accounts.mjs';
 import * as attention from './attention.mjs';
 import * as calls from './calls.mjs';
 import * as closedRooms from './closed-rooms.mjs';
+import * as colleague from './colleague.mjs';
 import * as corrections from './corrections.mjs';
 import * as displayNames from './display-names.mjs';
 import * as drafts from './drafts.mjs';
@@ -47,6 +48,7 @@ import { killed, stopped } from './restart.mjs';
 import * as rollout from './rollout.mjs';
 import * as search from './search.mjs';
 import * as silence from './silence.mjs';
+import * as suspension from './suspension.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
 import * as transcript from './transcript.mjs';
@@ -79,6 +81,8 @@ export const scenarios = [
   archives,
   absence,
   privateChannels,
+  suspension,
+  colleague,
   tomorrow.guests,
   tomorrow.accounts,
   accountChannels.everyDevice,

@@ -15,7 +15,7 @@ use crate::{
 pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
 pub(super) const PYTHON: &[&str] = &["flake8", "mypy"];
 /// The additional packages that the browser tests of the extended tier need.
-pub(super) const EXTENDED_BROWSER_TESTS: &[&str] = &["firefox-esr", "faketime"];
+pub(super) const EXTENDED_BROWSER_TESTS: &[&str] = &["firefox-esr", "faketime", "irssi"];
 pub(super) const PIP: &[&str] = &["python3-pip"];
 pub(super) const WEBHOOK_SENDER_TESTS: &str = "tests with webhook senders";
 
@@ -209,6 +209,7 @@ mod tests {
         let mut named: Vec<_> = named.copied().collect();
         let mut needed: Vec<_> = FOR_TESTS.iter().chain(&[GO]).map(|required| required.package).collect();
         named.sort_unstable();
+        named.dedup();
         needed.sort_unstable();
         assert_eq!(named, needed);
     }

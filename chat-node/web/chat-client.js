@@ -59,15 +59,14 @@ const UNORDERED_TAG = 'chatroom.dev/unordered';
 const IDENTITY_CHANGES = new Set(['NICK', 'SETNAME', '900']);
 
 /**
- * The address of a member, or its nick if others here have the same address. The addresses of offline members and in an
- * on-demand channel are unknown, so there it is the member's account or nick.
+ * The masks that ban a member: its account, which covers its other nicks, and its address, unless that is unknown or others
+ * here share it. Without either, its nick.
  */
-function banMask({ members, absent, onDemand }, nick) {
-  const account = members.get(fold(nick))?.account ?? absent.get(fold(nick));
-  if (onDemand || !members.has(fold(nick))) return account ? `~a:${account}` : `${nick}!*@*`;
-  const host = members.get(fold(nick))?.host ?? '';
-  const neighbours = [...members.values()].filter((member) => member.host === host).length;
-  return host !== '' && neighbours === 1 ? `*!*@${host}` : `${nick}!*@*`;
+function banMasks({ members, absent, onDemand }, nick) {
+  const { account = absent.get(fold(nick)), host = '' } = members.get(fold(nick)) ?? {};
+  const hasOwnAddress = !onDemand && host !== '' && [...members.values()].filter((member) => member.host === host).length === 1;
+  const masks = [...(account ? [`~a:${account}`] : []), ...(hasOwnAddress ? [`*!*@${host}`] : [])];
+  return masks.length > 0 ? masks : [`${nick}!*@*`];
 }
 
 export class ChatClient {
@@ -369,7 +368,7 @@ export class ChatClient {
   /** Removes a member from the open channel. With `ban`, it cannot return. */
   removePerson(nick, { ban, reason }) {
     const { buffers, active } = this.state;
-    if (ban && !this.#sendToChannel('MODE', '+b', banMask(buffers.get(active), nick))) return false;
+    if (ban && !banMasks(buffers.get(active), nick).every((mask) => this.#sendToChannel('MODE', '+b', mask))) return false;
     if (!this.#sendToChannel('KICK', nick, ...(reason === '' ? [] : [reason]))) return false;
     this.ranks.noteKicked(buffers.get(active), nick);
     return true;

@@ -30,7 +30,7 @@ export class LostChannels {
     const { buffers, active } = state();
     const drafts = new Map(store.record.drafts?.texts);
     const retained = keys.filter((key) => {
-      const isBeingRead = key === active && buffers.get(key)?.joinedAt !== undefined;
+      const isBeingRead = key === active && buffers.get(key)?.items.some(({ msgid, kind }) => msgid || kind === 'join');
       return isBeingRead || unsent.includes(key) || drafts.has(key) || Boolean(buffers.get(key)?.mentions);
     });
     dispatch({ type: 'channelsLost', keys, retained });

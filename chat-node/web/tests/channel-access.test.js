@@ -100,3 +100,10 @@ test('the user is told if a change of rank will not last', async () => {
   assert.match((await changeRank('give', { notice: 'Only bob can do that.' })).shown, /only until going offline.*Only bob/);
   assert.match((await changeRank('take', { notice: 'Only bob can do that.' })).shown, /may get this rank again.*Only bob/);
 });
+
+test('a ban covers the account of a member, and not only the address of one device', async () => {
+  const page = new FakeChannel();
+  page.deliver(':phone!u@elsewhere JOIN #c mallory :Mallory');
+  page.chat.removePerson('phone', { ban: true, reason: '' });
+  assert.deepEqual(await serve(page, {}), ['MODE #c +b ~a:mallory', 'MODE #c +b *!*@elsewhere', 'KICK #c phone']);
+});

@@ -82,7 +82,7 @@ fn authenticate_operator(
     }
     match password {
         Some(password) => sign_ins.check_password(cx, account, password, CheckPurpose::ServerOperator),
-        None if cx.room.replicas.directory().has_current_sign_in(cx.identity.user) => {
+        None if cx.room.replicas.directory().has_current_sign_in(cx.identity.user, cx.identity.session) => {
             become_server_operator(cx, account);
         }
         None => {

@@ -25,7 +25,7 @@ use crate::{
     },
     entry::Origin,
     event::EventKind,
-    ids::{Incarnation, Position, UserId},
+    ids::{Incarnation, Position, SessionId, UserId},
     names::{folded, is_valid_nick},
     outcome::Refusal,
     shared_map::SharedMap,
@@ -389,13 +389,16 @@ impl Directory {
         self.accounts.signed_in.get(&user).map(|signed_in| signed_in.at)
     }
 
-    /// Returns whether the user signed in after the account's last password change.
+    /// Returns whether a session, or its user, signed in after the account's last password change.
     ///
     /// This detects clients that signed in with an old password and are still connected.
-    pub fn has_current_sign_in(&self, user: UserId) -> bool {
+    pub fn has_current_sign_in(&self, user: UserId, session: SessionId) -> bool {
         let signed_in = self.accounts.signed_in.get(&user);
         let changed_at = self.account_of(user).map(|account| account.password_set_at);
-        signed_in.zip(changed_at).is_some_and(|(signed_in, changed_at)| signed_in.at >= changed_at)
+        // A session's ID is the position at which it was opened.
+        signed_in
+            .zip(changed_at)
+            .is_some_and(|(signed_in, changed_at)| signed_in.at.0.max(session.0) >= changed_at.0)
     }
 
     pub(super) fn register_account(

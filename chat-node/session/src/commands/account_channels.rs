@@ -23,10 +23,15 @@ pub(crate) fn send_channels_of_account<Who>(cx: &mut CommandContext<'_, Who>) {
     let kept =
         replicas.channels().iter().flat_map(|shard| shard.channels_of_account(account.number)).cloned();
     // A channel shard learns of a member's sign-in with a delay, so add the channels that are currently
-    // joined.
+    // joined. A membership that needs server operator status does not belong to the account.
     let users = replicas.directory().users_of_account(&account.name).into_iter();
-    let joined = users.flat_map(|user| replicas.joined_channels(user)).map(|channel| channel.name);
-    let names: BTreeSet<Arc<str>> = kept.chain(joined).collect();
+    let joined = users.flat_map(|user| {
+        let channels = replicas.joined_channels(user).into_iter();
+        channels.filter(move |channel| {
+            !replicas.shard(channel.id.shard).is_admitted_as_server_operator(channel.id, user)
+        })
+    });
+    let names: BTreeSet<Arc<str>> = kept.chain(joined.map(|channel| channel.name)).collect();
     let capacity = wire_sizes::MAX_BODY_TEXT_BYTES - cx.room.config.server_name.len() - ": CHANNELS ".len();
     let mut lists: Vec<String> = Vec::new();
     for name in names {

@@ -69,7 +69,7 @@ impl RoomView {
             account,
             &self.config.server_operators,
             &self.config.sign_in_rules.server_operators,
-        )
+        ) && self.admit_signed_in_account(&account.name).is_ok()
     }
 
     /// Returns whether a token with the hashed claims `facts` can make `account` a server operator.
@@ -81,6 +81,8 @@ impl RoomView {
     }
 
     /// Returns whether the configuration makes `account` an operator of `channel`.
+    ///
+    /// A locked or suspended account remains one, so that it retains the private channels that it joined with this rank.
     pub(crate) fn is_configured_channel_operator(&self, account: &Account, channel: &str) -> bool {
         let channel = Folded::new(channel);
         let names = self.config.channel_operators.get(channel.as_str());
@@ -101,9 +103,7 @@ impl RoomView {
         let meets_rule = || {
             self.unexpired_claims(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))
         };
-        account.can_have_privileges()
-            && (is_named() || meets_rule())
-            && self.admit_signed_in_account(&account.name).is_ok()
+        account.can_have_privileges() && (is_named() || meets_rule())
     }
 
     /// Returns whether the user still has server operator status although the account that granted it no

@@ -52,10 +52,8 @@ impl ChannelShard {
         let MemberSync { channel, user, .. } = *sync;
         let Some(member) = self.channel(channel).and_then(|found| found.member(user)) else { return false };
         let sources = self.tables.right_sources.get(channel, user);
-        let is_unlinked = self
-            .existing_account(sync)
-            .is_some_and(|account| self.known_account_of(user) != Some(account.number));
-        is_unlinked
+        let account = self.existing_account(sync).map(|account| account.number);
+        self.known_account_of(user) != account
             || self.rank_to_restore(channel, user).is_some()
             || !self.entitlement(sync).upholds(sources.admission)
             || self.synced_ranks(sync, member) != (member.ranks, sources)
@@ -74,10 +72,13 @@ impl ChannelShard {
         let account = self.existing_account(sync).map(|account| account.number);
         if let Some(account) = account {
             let _ = self.link_user_to_account(user, account);
+        } else if self.tables.user_accounts.accounts.remove(&user).is_some() {
+            // An account that lost its name to a managed account is deleted only after the grace period.
+            self.require_readmission(user);
         }
         if !self.entitlement(sync).upholds(self.tables.right_sources.get(channel, user).admission) {
             let Some(admission) = self.readmit(self.require_channel(channel)?, sync) else {
-                self.remove_parted_or_kicked_member(channel, user);
+                self.remove_member_without_access(channel, user);
                 let target_nick = nick.to_owned();
                 let reason = ACCESS_ENDED_REASON.to_owned();
                 return Ok(EventKind::Kicked { channel, name, prefix, target: user, target_nick, reason });
@@ -99,6 +100,25 @@ impl ChannelShard {
         let removed = member.ranks.without(ranks).iter().map(|rank| change(rank, false));
         let added = ranks.without(member.ranks).iter().map(|rank| change(rank, true));
         Ok(EventKind::ModeChanged { channel, name, prefix, changes: removed.chain(added).collect() })
+    }
+
+    /// Removes a member whose access has ended. The channel stays in the account's list if that entry comes from
+    /// another membership.
+    fn remove_member_without_access(&mut self, channel: ChannelId, user: UserId) {
+        let account = self.known_account_of(user);
+        let earns_entry = |other: UserId| {
+            other != user
+                && self.known_account_of(other) == account
+                && self.tables.right_sources.get(channel, other).earns_lasting_access()
+        };
+        let retains_entry = account.is_none()
+            || self.is_admitted_as_server_operator(channel, user)
+            || self.channel(channel).is_some_and(|found| found.members.users().any(earns_entry));
+        if retains_entry {
+            self.save_and_remove_member(channel, user);
+        } else {
+            self.remove_parted_or_kicked_member(channel, user);
+        }
     }
 
     /// Marks the memberships of a user who has lost its account, so that the join restrictions are checked again.

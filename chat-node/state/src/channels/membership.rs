@@ -166,15 +166,19 @@ impl ChannelShard {
 
     /// Removes a member because of a PART or KICK.
     ///
-    /// Also removes the channel from the account's list of joined channels. The member's state is saved, so
-    /// that missed events can be replayed later.
+    /// Also removes the channel from the account's list of joined channels.
     pub(super) fn remove_parted_or_kicked_member(&mut self, channel: ChannelId, user: UserId) {
-        let member = self.channel(channel).and_then(|channel| channel.member(user)).copied();
-        let at = self.state.common.next_position();
-        self.state.departed_members.extend(member.map(|member| (at, member)));
         if let Some(account) = self.known_account_of(user) {
             self.remove_account_channel(account, channel);
         }
+        self.save_and_remove_member(channel, user);
+    }
+
+    /// Removes a member, and saves its state so that missed events can be replayed later.
+    pub(super) fn save_and_remove_member(&mut self, channel: ChannelId, user: UserId) {
+        let member = self.channel(channel).and_then(|channel| channel.member(user)).copied();
+        let at = self.state.common.next_position();
+        self.state.departed_members.extend(member.map(|member| (at, member)));
         self.remove_member(channel, user);
     }
 

@@ -50,7 +50,7 @@
 //! With the capability `chatroom.dev/resume`, `@register` also captures the resume token as `${name.token}`.
 
 mod pattern;
-mod scram;
+pub mod scram;
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -7,7 +7,8 @@ use ring::{digest, hmac, pbkdf2};
 
 const NONCE: &str = "fyko+d2lbbFgONRv9qkxdawL";
 
-pub(crate) fn first_message(header: &str, account: &str) -> String {
+/// Returns the SCRAM client-first message in Base64.
+pub fn first_message(header: &str, account: &str) -> String {
     STANDARD.encode(format!("{header}n={account},r={NONCE}"))
 }
 
@@ -15,7 +16,7 @@ pub(crate) fn first_message(header: &str, account: &str) -> String {
 ///
 /// Returns that message and the expected server-final message, both in Base64. Returns `None` if the
 /// challenge is malformed.
-pub(crate) fn final_message(
+pub fn final_message(
     header: &str,
     account: &str,
     password: &str,

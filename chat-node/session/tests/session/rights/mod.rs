@@ -2,20 +2,24 @@
 //! and compares the results with a model of `docs/chat/permissions.md`.
 //!
 //! - `model/`: the rules.
-//! - `steps.rs`, `generator.rs`: the possible steps, and their generation from a seed.
-//! - `clients.rs`: sends the steps as IRC commands.
-//! - `run.rs`, `history_checks.rs`, `setting_checks.rs`: the comparison after each step.
+//! - `steps.rs`, `generator/`: the possible steps, and their generation from a seed.
+//! - `clients/`: sends the steps as IRC commands.
+//! - `run.rs`, `checks/`: the comparison after each step.
+//! - `coverage.rs`: the cases that the runs must include.
 //! - `report.rs`: shrinks a failing run and describes it.
+//!
+//! Long runs mix many users and channels, and check a sample after each step. Short runs (*stories*) grant and revoke the
+//! rights of one account, and check every way of reading after each step.
 //!
 //! `RIGHTS_SEEDS=500` runs 500 seeds, and `RIGHTS_SEEDS=17..18` runs only seed 17.
 
+mod checks;
 mod clients;
+mod coverage;
 mod generator;
-mod history_checks;
 mod model;
 mod report;
 mod run;
-mod setting_checks;
 mod steps;
 
 use std::{
@@ -24,8 +28,7 @@ use std::{
 };
 
 use self::{
-    generator::{Focus, StepGenerator, display_name_step},
-    model::{JoinRestriction, Right},
+    generator::{Focus, StepGenerator, Story, display_name_step},
     run::{Run, Setup, Violation},
     steps::Step,
 };
@@ -36,59 +39,81 @@ const DEFAULT_SEEDS: Range<u64> = 10..14;
 /// Minimum number of seeds at which the test also checks that every rule was exercised. `cargo xtask test` runs
 /// this many.
 const MIN_SEEDS_FOR_COVERAGE: u64 = 44;
+const STORIES_PER_SEED: u64 = 8;
 const SCENES_PER_RUN: usize = 400;
 const SCENES_PER_DISPLAY_NAME: usize = 10;
 const SCENES_BEFORE_UPGRADE: usize = 80;
 
 #[test]
 fn joins_and_reads_match_the_permission_model() {
-    let mut failures = BTreeMap::<&str, (Vec<u64>, String)>::new();
-    let (mut decisive, mut most_presences) = (BTreeSet::new(), 0);
+    let (mut results, mut most_presences) = (Results::default(), 0);
     for seed in seeds() {
-        let setup =
-            Setup { shards: if seed.is_multiple_of(2) { 1 } else { 4 }, awaits_upgrade: seed % 5 == 3 };
-        let mut run = Run::new(setup);
+        let mut run =
+            Run::new(Setup { shards: shards(seed), awaits_upgrade: seed % 5 == 3, watched_channel: None });
         let result = run_seed(&mut run, seed, &mut most_presences);
-        decisive.append(&mut run.decisive);
+        results.add(seed, run, result);
+    }
+    results.assert_success(coverage::joins_and_reads());
+    assert!(
+        !checks_coverage() || most_presences >= 200,
+        "no account connected more than {most_presences} times"
+    );
+}
+
+#[test]
+fn every_right_ends_with_its_source() {
+    let mut results = Results::default();
+    for seed in seeds() {
+        for number in seed * STORIES_PER_SEED..(seed + 1) * STORIES_PER_SEED {
+            let mut story = Story::new(number);
+            let mut run = Run::new(Setup {
+                shards: shards(seed),
+                awaits_upgrade: false,
+                watched_channel: Some(story.channel),
+            });
+            let result = run_story(&mut run, &mut story);
+            results.add(seed, run, result);
+        }
+    }
+    results.assert_success(coverage::revocations());
+}
+
+#[derive(Default)]
+struct Results {
+    /// For each violated rule, the failing seeds and the report of the first.
+    failures: BTreeMap<&'static str, (Vec<u64>, String)>,
+    covered: BTreeSet<String>,
+}
+
+impl Results {
+    fn add(&mut self, seed: u64, mut run: Run, result: Result<(), Violation>) {
+        self.covered.append(&mut run.decisive);
         if let Err(violation) = result {
-            let failure = failures.entry(violation.rule);
-            failure.or_insert_with(|| (Vec::new(), report::describe(setup, run, violation))).0.push(seed);
+            let failure = self.failures.entry(violation.rule);
+            failure.or_insert_with(|| (Vec::new(), report::describe(run, violation))).0.push(seed);
         }
     }
-    let reports = failures.iter().map(|(rule, (seeds, first))| {
-        format!(
-            "\n\n\"{rule}\" fails with the seeds {seeds:?}. {SEEDS_ENV_VAR}={}..{}: {first}",
-            seeds[0],
-            seeds[0] + 1
-        )
-    });
-    assert!(failures.is_empty(), "{}", reports.collect::<String>());
-    if seeds().count() as u64 >= MIN_SEEDS_FOR_COVERAGE {
-        let obstacles = [
-            JoinRestriction::Ban,
-            JoinRestriction::InviteOnly,
-            JoinRestriction::AccountsOnly,
-            JoinRestriction::Key,
-            JoinRestriction::Limit,
-        ];
-        let rights = Right::ALL.map(|right| format!("{right:?}"));
-        for rule in rights.into_iter().chain(obstacles.map(|obstacle| format!("{obstacle:?}"))) {
-            assert!(decisive.contains(&rule), "the runs prove nothing about {rule}: it decided no JOIN");
-        }
-        for reply in ["477", "486", "531", "REDACT", "REDACT_FORBIDDEN", "UNKNOWN_MSGID", "INVALID_TARGET"] {
-            assert!(decisive.contains(reply), "the runs prove nothing about {reply}: nobody got it");
-        }
-        for case in [
-            "ABSENT",
-            "no-broadcast",
-            "a kept channel without a founder",
-            "a hidden archive",
-            "a readable archive",
-        ] {
-            assert!(decisive.contains(case), "the runs prove nothing about {case}: it never occurred");
-        }
-        assert!(most_presences >= 200, "no account connected more than {most_presences} times");
+
+    fn assert_success(&self, mut required_cases: Vec<String>) {
+        let reports = self.failures.iter().map(|(rule, (seeds, first))| {
+            format!(
+                "\n\n\"{rule}\" fails with the seeds {seeds:?}. {SEEDS_ENV_VAR}={}..{}: {first}",
+                seeds[0],
+                seeds[0] + 1
+            )
+        });
+        assert!(self.failures.is_empty(), "{}", reports.collect::<String>());
+        required_cases.retain(|case| checks_coverage() && !self.covered.contains(case));
+        assert!(required_cases.is_empty(), "these cases never occurred: {required_cases:#?}");
     }
+}
+
+fn checks_coverage() -> bool {
+    seeds().count() as u64 >= MIN_SEEDS_FOR_COVERAGE
+}
+
+fn shards(seed: u64) -> u16 {
+    if seed.is_multiple_of(2) { 1 } else { 4 }
 }
 
 fn seeds() -> Range<u64> {
@@ -128,4 +153,11 @@ fn run_seed(run: &mut Run, seed: u64, most_presences: &mut usize) -> Result<(), 
         run.read_all()?;
     }
     Ok(())
+}
+
+fn run_story(run: &mut Run, story: &mut Story) -> Result<(), Violation> {
+    while let Some(steps) = story.next_scene(&run.model) {
+        steps.into_iter().try_for_each(|step| run.execute_and_check_history(step))?;
+    }
+    run.read_all()
 }

@@ -1,14 +1,15 @@
 //! Shrinks a failed run to the steps that are needed to reproduce the failure, and formats the report.
 
 use super::{
-    run::{Run, Setup, Violation},
+    run::{Run, Violation},
     steps::Step,
 };
 
 /// Maximum total number of steps replayed while shrinking. Reaching the limit only makes the report longer.
 const MAX_REPLAYED_STEPS: usize = 200_000;
 
-pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> String {
+pub(crate) fn describe(mut run: Run, mut violation: Violation) -> String {
+    let setup = run.setup;
     let (mut chunk, mut replayed) = (run.steps.len().div_ceil(2), 0);
     while chunk > 0 {
         let (before, mut end) = (run.steps.len(), run.steps.len());
@@ -36,5 +37,6 @@ pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> 
 /// with the failing step.
 fn replay(run: &mut Run, steps: &[Step]) -> Result<(), Violation> {
     steps.iter().try_for_each(|step| run.execute(*step))?;
+    run.check_access()?;
     run.read_all()
 }

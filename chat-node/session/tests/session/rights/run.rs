@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use super::{
     clients::{Clients, Context, Received, contains_line, quote},
+    coverage::describe_effects,
     model::{Conversation, Expected, JoinRestriction, Model},
-    steps::{Action, Device, Step, is_channel},
+    steps::{Action, Device, Name, Step, is_channel},
 };
 
 /// Time between two steps. It exceeds the amount by which the timestamps in a burst of messages run ahead of
@@ -19,6 +20,8 @@ const READ_ALL_EVERY: usize = 120;
 pub(crate) struct Setup {
     pub(crate) shards: u16,
     pub(crate) awaits_upgrade: bool,
+    /// A channel that all clients try to read in every way after each step. Without it, only a sample is checked.
+    pub(crate) watched_channel: Option<Name>,
 }
 
 /// A difference between the room and the model.
@@ -36,19 +39,21 @@ pub(crate) fn require(
 }
 
 pub(crate) struct Run {
+    pub(crate) setup: Setup,
     pub(crate) model: Model,
     pub(crate) clients: Clients,
     pub(crate) steps: Vec<Step>,
     /// Coverage of the run: the permissions and restrictions that decided a JOIN, and the replies that
-    /// decided a message or redaction.
+    /// decided a message or redaction. With a watched channel, also the effects of each step.
     pub(crate) decisive: BTreeSet<String>,
     /// The conversation to which the last step wrote.
     written_to: Option<Conversation>,
 }
 
 impl Run {
-    pub(crate) fn new(Setup { shards, awaits_upgrade }: Setup) -> Self {
+    pub(crate) fn new(setup @ Setup { shards, awaits_upgrade, .. }: Setup) -> Self {
         Self {
+            setup,
             model: Model::new(awaits_upgrade),
             clients: Clients::new(shards, awaits_upgrade),
             steps: Vec::new(),
@@ -62,9 +67,26 @@ impl Run {
         self.execute(step)?;
         match self.steps.len() {
             taken if taken == before => Ok(()),
+            _ if self.setup.watched_channel.is_some() => self.check_access(),
             taken if taken.is_multiple_of(READ_ALL_EVERY) => self.read_all(),
             _ => self.read_sample(step.actor(), step.target()),
         }
+    }
+
+    /// Checks all ways of reading the watched channel, if there is one.
+    pub(crate) fn check_access(&mut self) -> Result<(), Violation> {
+        let Some(name) = self.setup.watched_channel else { return Ok(()) };
+        // Queries change nothing that a snapshot would save.
+        self.clients.room.pauses_snapshots = true;
+        for device in self.readers() {
+            self.check_users(device)?;
+            self.read_channel(device, name)?;
+            self.check_names(device, name)?;
+            self.check_visibility(device, name)?;
+        }
+        self.clients.room.pauses_snapshots = false;
+        self.check_pushes()?;
+        self.check_http()
     }
 
     /// Applies `step` to the model and the room, and compares the results. Skips the step if the model does
@@ -77,7 +99,11 @@ impl Run {
             context.nick = presence.nick;
             context.account = self.model.account_name(presence.user).unwrap_or_default();
         }
+        let before = self.setup.watched_channel.map(|_| self.model.held_rights());
         let Some(expected) = self.model.apply(step) else { return Ok(()) };
+        if let Some(before) = before {
+            self.decisive.extend(describe_effects(step, &expected, &before, &self.model.held_rights()));
+        }
         self.steps.push(step);
         let mut written_to = None;
         match expected {
@@ -141,13 +167,21 @@ impl Run {
                     )
                 })
             }
-            Expected::NotSignedIn => {
-                require(!contains_line(answer, "900", &[]), "one account for a connection", details)
+            Expected::NotSignedIn => require(
+                !contains_line(answer, "900", &[]),
+                "a connection signs in to one admitted account",
+                details,
+            ),
+            Expected::Rejected => {
+                let has_session =
+                    contains_line(answer, "001", &[]) || contains_line(answer, "RESUME", &["SUCCESS"]);
+                require(!has_session, "only admitted users get a session", details)
             }
             Expected::SignedIn => {
-                require(contains_line(answer, "900", &[]), "the password signs in", details)?;
-                // A new account has no channels but those that the client is in.
-                if matches!(step, Step::By(_, Action::Register)) {
+                require(contains_line(answer, "900", &[]), "valid credentials sign in", details)?;
+                // A new account has no channels but those that the client is in. New claims may take a few seconds
+                // to change the channels.
+                if matches!(step, Step::By(_, Action::Register)) || step.presents_claims() {
                     Ok(())
                 } else {
                     self.check_channels(device)
@@ -213,12 +247,15 @@ impl Run {
                 continue;
             }
             require(!is_open, "a client that is signed out is disconnected", details)?;
+            self.clients.all.remove(&device);
+            if !self.model.known_devices.contains(&device) {
+                continue;
+            }
             let sent = self.clients.sent.len();
             self.clients.resume(device);
             let answer = std::mem::take(&mut self.clients.client(device).inbox);
             let is_refused = contains_line(&answer, "FAIL", &["RESUME", "INVALID_TOKEN"]);
             require(is_refused, "a session that has ended cannot resume", || quote(&answer))?;
-            self.clients.disconnect(device);
             self.clients.all.remove(&device);
             self.clients.sent.truncate(sent);
         }

@@ -3,35 +3,56 @@
 /// A nick, or the name of an account or a channel.
 pub(crate) type Name = &'static str;
 
-pub(crate) const NICKS: [Name; 10] =
-    ["ann", "ben", "cat", "dan", "gus", "ida", "joe", "kim", REGULAR, MANAGED];
+pub(crate) const NICKS: [Name; 11] =
+    ["ann", "ben", "cat", "dan", "gus", "ida", "joe", PROVIDED, REGULAR, MANAGED, MANAGED_ACCOUNTS[1]];
 pub(crate) const CHANNELS: [Name; 4] = ["#a", "#b", "#c", DECLARED];
 
 /// Name of the account that reconnects more than a hundred times in some runs.
 pub(crate) const REGULAR: Name = "vic";
 /// Name of a managed account, which is a channel operator of [`DECLARED`].
 pub(crate) const MANAGED: Name = "mod";
+pub(crate) const MANAGED_ACCOUNTS: [Name; 2] = [MANAGED, "max"];
+/// Name of the identity provider's only user.
+pub(crate) const PROVIDED: Name = "pam";
+/// Name of the Secret's entry with the shared password. A client that uses it is a guest.
+pub(crate) const SHARED: Name = "everybody";
 /// Name of the channel that is declared in the room's settings.
 pub(crate) const DECLARED: Name = "#lounge";
+
+pub(crate) const INITIAL_SETTINGS: [Setting; 2] =
+    [Setting::Declared(DECLARED), Setting::ChannelOperator(DECLARED, MANAGED)];
+
+/// Number of [`Step::ResumeWindowPasses`] after which the provider's claims have expired.
+pub(crate) const CLAIM_LIFETIME_WINDOWS: u64 = 1;
+/// Number of [`Step::ResumeWindowPasses`] after which a device token has expired.
+pub(crate) const DEVICE_TOKEN_LIFETIME_WINDOWS: u64 = 2;
 
 /// Identifies a client session. It stays the same across resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Device(pub(crate) usize);
 
+impl Device {
+    /// Returns whether the client requests a device token, as a browser does.
+    pub(crate) fn stays_signed_in(self) -> bool {
+        !self.0.is_multiple_of(4)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Connects a new client. If `account` is set, the client signs in with SASL.
+    /// Connects a new client.
     Connect {
         device: Device,
         nick: Name,
-        account: Option<Name>,
+        sign_in: Option<SignIn>,
     },
     By(Device, Action),
     Resume(Device),
-    /// A server operator resets the account's password. For [`MANAGED`], an administrator does.
-    ResetPassword(Name),
-    /// A server operator deletes the account.
-    DropAccount(Name),
+    Administer(Change),
+    /// Like `Administer`, but the node restarts before any timer has run.
+    AdministerAndRestart(Change),
+    /// Like `Administer`, but a `JOIN` that the device has sent earlier is committed only after the change.
+    AdministerDuringJoin(Change, Device, Name),
     /// A server operator makes an account the founder of a channel.
     TransferChannel {
         channel: Name,
@@ -49,6 +70,19 @@ pub(crate) enum Step {
 }
 
 impl Step {
+    /// Returns a step that connects a guest, or signs in to `account` with SASL PLAIN.
+    pub(crate) fn connect(device: Device, nick: Name, account: Option<Name>) -> Self {
+        Self::Connect { device, nick, sign_in: account.map(|name| SignIn(name, Proof::Plain)) }
+    }
+
+    pub(crate) fn presents_claims(self) -> bool {
+        let (Self::Connect { sign_in: Some(sign_in), .. } | Self::By(_, Action::SignIn(sign_in))) = self
+        else {
+            return false;
+        };
+        matches!(sign_in, SignIn(_, Proof::NewToken(_) | Proof::OldToken(_)))
+    }
+
     pub(crate) fn actor(self) -> Option<Device> {
         match self {
             Self::Connect { device, .. } | Self::By(device, _) | Self::Resume(device) => Some(device),
@@ -79,6 +113,76 @@ impl Step {
     }
 }
 
+/// An account name, and the proof that a client presents for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SignIn(pub(crate) Name, pub(crate) Proof);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Proof {
+    Plain,
+    Scram,
+    /// The `PASS` command, which works only while connecting.
+    Pass,
+    /// NickServ's `IDENTIFY`, which works only after connecting.
+    NickServ,
+    PreviousPassword,
+    Certificate,
+    /// The device token that the given device has received.
+    DeviceToken(Device),
+    /// A token that the identity provider issues now.
+    NewToken(Group),
+    /// The token that the identity provider has issued to the given device.
+    OldToken(Device),
+}
+
+/// A user's group at the identity provider.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Group {
+    /// Matches no rule.
+    Alumni,
+    /// Matches `allow`.
+    Staff,
+    /// Matches `allow` and all `operatorRules`.
+    Admins,
+}
+
+/// A change by an administrator, who can edit the settings and the Secret, and is a server operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Set(Setting),
+    Unset(Setting),
+    /// Removes a managed account from the Secret.
+    Lock(Name),
+    /// Restores the entry of a managed account. If the Secret has the entry, it is merely reloaded.
+    Unlock(Name),
+    /// Adds an entry to the Secret that has the name of a self-registered account.
+    TakeOver(Name),
+    ReplaceSharedPassword,
+    /// Sets a new password, in the Secret or with NickServ.
+    ResetPassword(Name),
+    DropAccount(Name),
+    Suspend(Name),
+    Unsuspend(Name),
+    BanAccount(Name),
+    UnbanAccount(Name),
+    BanAddress(Device),
+    Kill(Name),
+    SignOutAllUsers,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Setting {
+    Required,
+    SharedPassword,
+    Allow,
+    ServerOperator(Name),
+    ServerOperatorRule,
+    Declared(Name),
+    /// A declared channel, and an account in its `operators`.
+    ChannelOperator(Name, Name),
+    ChannelOperatorRule(Name),
+}
+
 /// An action of a connected client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -89,8 +193,18 @@ pub(crate) enum Action {
     SetDisplayName(Option<Name>),
     /// Registers the current nick as an account.
     Register,
-    Identify(Name),
-    Authenticate(Name),
+    SignIn(SignIn),
+    /// Revokes the device token that the given device has received.
+    SignOut(Device),
+    SignOutEverywhere,
+    AlwaysOn(bool),
+    SubscribeToPushes,
+    /// Sends `OPER` for the client's own account.
+    Oper,
+    OperWithPassword(Name),
+    /// Gives up server operator status.
+    Deoper,
+    AddCertificate,
     ChangePassword,
     RemoveCertificate,
     Drop,
@@ -141,6 +255,9 @@ pub(crate) enum Moderation {
     Access(Name, Option<Rank>),
     Invite(Name),
     Kick(Name),
+    /// Gives or removes the operator rank with `MODE`.
+    Op(Name, bool),
+    Secret(bool),
     InviteOnly(bool),
     AccountsOnly(bool),
     OnlyAccountsSpeak(bool),

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     MessageNumber, Model, Presence, PresenceId, Right, User,
     join::{Channel, Invitation},
+    sources::Basis,
 };
-use crate::rights::steps::{DECLARED, Device, Name, Rank};
+use crate::rights::steps::{Device, Name, Rank};
 
 /// The users who were in a channel when it was archived, each with its rank.
 pub(super) type FormerMembers = BTreeMap<User, Option<Rank>>;
@@ -16,10 +17,10 @@ impl Channel {
         self.former_members.is_some()
     }
 
-    /// Returns the rank that `user` has in the access list, or had when the channel was archived.
+    /// Returns the rank that `user` has through its account, or had when the channel was archived.
     pub(super) fn rank_without_membership(&self, user: User) -> Option<Rank> {
         let former = self.former_members.as_ref().and_then(|members| *members.get(&user)?);
-        former.max(self.access.get(&user).copied())
+        former.max(self.account_rank(user))
     }
 
     pub(super) fn was_member(&self, user: User) -> bool {
@@ -31,10 +32,9 @@ impl Model {
     pub(super) fn archive(&mut self, presence: PresenceId, name: Name) -> Option<()> {
         let user = self.presences[&presence].user;
         let channel = self.channels.get_mut(name)?;
-        let rank =
-            channel.members.get(&presence).copied().flatten().max(channel.rank_without_membership(user));
+        let rank = channel.rank_of(presence).max(channel.rank_without_membership(user));
         let lacks_founder = channel.is_temporary() && !self.accounts.contains_key(&user);
-        if rank < Some(Rank::Op) || name == DECLARED || channel.is_archived() || lacks_founder {
+        if rank < Some(Rank::Op) || channel.is_declared || channel.is_archived() || lacks_founder {
             return Some(());
         }
         if channel.is_temporary() {
@@ -44,9 +44,10 @@ impl Model {
         channel.awaits_return = false;
         channel.has_lost_member_to_outage = false;
         let mut former_members = FormerMembers::new();
-        for (member, rank) in std::mem::take(&mut channel.members) {
-            let highest = former_members.entry(self.presences[&member].user).or_default();
-            *highest = rank.max(*highest);
+        let members = std::mem::take(&mut channel.members);
+        for (id, member) in members.iter().filter(|(_, member)| member.basis != Basis::ServerOperator) {
+            let highest = former_members.entry(self.presences[id].user).or_default();
+            *highest = member.independent_ranks.last().copied().max(*highest);
         }
         channel.joined_accounts.extend(former_members.keys().filter(|user| self.accounts.contains_key(user)));
         channel.former_members = Some(former_members);
@@ -76,7 +77,12 @@ impl Model {
         }
         let key = channel.key.as_ref().map(|(key, _)| *key);
         self.join(presence, name, key)?;
-        self.channels.get_mut(name)?.members.insert(presence, listed_rank.or(Some(Rank::Op)));
+        self.channels
+            .get_mut(name)?
+            .members
+            .get_mut(&presence)?
+            .independent_ranks
+            .extend(listed_rank.is_none().then_some(Rank::Op));
         Some(())
     }
 
@@ -93,14 +99,25 @@ impl Model {
     /// Returns the history of an archived channel, or `None` if the channel is open or the client may not read it.
     pub(super) fn archived_history(&self, device: Device, name: &str) -> Option<Vec<MessageNumber>> {
         let channel = self.channels.get(name).filter(|channel| channel.is_archived())?;
-        let presence @ Presence { user, .. } = self.presence_of(device);
-        let is_bypassed = |obstacle| {
-            Right::ALL.into_iter().any(|right| channel.has(presence, right) && right.bypasses(obstacle))
-        };
-        let may_read = channel.was_member(user)
-            || channel.rank_without_membership(user) >= Some(Rank::Op)
-            || channel.obstacles(presence, self.account_name(user), None).into_iter().all(is_bypassed);
+        let presence = self.presence_of(device);
+        let may_read = presence.operator_account.is_some() || self.is_archive_reader(presence, channel);
         may_read.then(|| channel.history.iter().copied().filter(|number| self.is_shown(*number)).collect())
+    }
+
+    /// Returns whether a user may read an archived channel without being a server operator.
+    pub(super) fn is_archive_reader(
+        &self,
+        presence @ Presence { user, .. }: Presence,
+        channel: &Channel,
+    ) -> bool {
+        let obstacles = channel.obstacles(presence, self.account_name(user), None);
+        let may_join =
+            obstacles.into_iter().all(|obstacle| channel.bypasses(presence, obstacle, &Right::ALL));
+        let knows_channel = !channel.is_secret
+            || channel.joined_accounts.contains(&user)
+            || channel.has(presence, Right::Invitation)
+            || channel.account_rank(user).is_some();
+        channel.was_member(user) || (may_join && knows_channel)
     }
 
     /// Returns the archived channels that the client must be able to list.

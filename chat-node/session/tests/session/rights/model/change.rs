@@ -2,13 +2,43 @@
 
 use std::collections::BTreeSet;
 
-use super::{Conversation, Expected, Model, User, read::Message, users::Ending};
-use crate::rights::steps::{Device, Rank};
+use super::{Conversation, Expected, Model, User, read::Message, sources::Basis, users::Ending};
+use crate::rights::steps::{Device, Proof, Rank, Setting, SignIn};
 
 impl Model {
+    /// Sets a new password. `by` is the owner's session that does so, or `None` for an administrator.
+    pub(super) fn change_password(&mut self, user: User, by: Option<Device>) -> Option<()> {
+        let is_managed = self.registered(user).is_none();
+        let account = self.accounts.get_mut(&user)?;
+        let name = account.name;
+        account.has_password = true;
+        account.has_certificate = is_managed;
+        account.is_locked = false;
+        self.sign_out(user, by);
+        if let Some(device) = by {
+            self.remember_device(device, SignIn(name, Proof::NickServ));
+        }
+        Some(())
+    }
+
+    fn revoke_devices(&mut self, account: User) {
+        self.end_subscriptions(account);
+        for token in self.tokens.of_devices.values_mut() {
+            token.is_revoked |= token.account == account;
+        }
+    }
+
     /// Ends all sessions of `account` other than `except`. Their clients cannot resume and must sign in
-    /// again.
+    /// again. Other users also lose the server operator status that the account has granted.
     pub(super) fn sign_out(&mut self, account: User, except: Option<Device>) {
+        let own = except.map(|device| self.sessions[&device].presence);
+        for (id, presence) in &mut self.presences {
+            presence.operator_account.take_if(|granting| *granting == account && Some(*id) != own);
+        }
+        if let Some(session) = except.and_then(|device| self.sessions.get_mut(&device)) {
+            session.has_outdated_sign_in = true;
+        }
+        self.revoke_devices(account);
         for device in self.devices(|session| self.presences[&session.presence].user == account) {
             if Some(device) != except {
                 self.end_session(device, Ending::Disconnected);
@@ -32,11 +62,20 @@ impl Model {
 
     /// Deletes an account with its permissions, and the registrations of its channels that are not kept.
     ///
-    /// Its clients stay connected as the guests that they were before signing in. Its messages are kept.
+    /// Unless accounts are required, its clients stay connected as the guests that they were before signing in.
+    /// Its messages are kept.
     pub(super) fn drop_account(&mut self, account: User) {
+        self.revoke_devices(account);
+        self.revoke_provider_tokens(account);
+        if self.has(Setting::Required) {
+            self.end_presences_of(account);
+        }
         self.accounts.remove(&account);
         for presence in self.presences_of(account).collect::<Vec<_>>() {
             self.forget_shared_deliveries(presence);
+            for channel in self.channels.values_mut() {
+                channel.members.entry(presence).and_modify(|member| member.basis = Basis::DeletedAccount);
+            }
         }
         for (number, presence) in self.presences.iter_mut().filter(|(_, presence)| presence.user == account) {
             // A resume may repeat what the client could read until now.
@@ -53,7 +92,7 @@ impl Model {
                 channel.access.clear();
             }
         }
-        self.end_empty_channels();
+        self.follow_sources();
     }
 
     /// Deletes an account and erases all its messages from history, from resume replays and from open web

@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, MessageNumber, Model, Presence, PresenceId, User, archives::FormerMembers};
+use super::{
+    Expected, MessageNumber, Model, Presence, PresenceId, User,
+    archives::FormerMembers,
+    sources::{Basis, Member},
+};
 use crate::rights::steps::{Key, Mask, Name, Rank};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,10 @@ impl Right {
         Self::BanException,
     ];
 
+    /// The permissions that do not come from the account's rank.
+    pub(super) const GRANTS: [Self; 5] =
+        [Self::Invitation, Self::InvitePass, Self::KeyPass, Self::InviteException, Self::BanException];
+
     /// Returns whether this permission bypasses the given restriction.
     pub(super) fn bypasses(self, obstacle: JoinRestriction) -> bool {
         use JoinRestriction::{AccountsOnly, Ban, InviteOnly, Key, Limit, OlderBan};
@@ -55,9 +63,13 @@ impl Right {
 
 /// A channel in the model. It stores permissions by [`User`], so they end when the account or the channel is
 /// deleted.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Channel {
-    pub(crate) members: BTreeMap<PresenceId, Option<Rank>>,
+    pub(crate) members: BTreeMap<PresenceId, Member>,
+    pub(super) is_declared: bool,
+    /// The accounts that the settings make operators, by name or by their claims.
+    pub(super) declared_operators: BTreeSet<User>,
+    pub(super) is_secret: bool,
     /// Whether the last member was disconnected less than a resume window ago, which keeps the empty channel
     /// alive.
     pub(super) awaits_return: bool,
@@ -97,7 +109,7 @@ pub(super) struct Invitation {
 
 impl Channel {
     pub(super) fn has(&self, Presence { user, guest, .. }: Presence, right: Right) -> bool {
-        let rank = self.access.get(&user).copied();
+        let rank = self.account_rank(user);
         match right {
             Right::Operator => rank >= Some(Rank::Op),
             Right::Voice => matches!(rank, Some(Rank::HalfOp | Rank::Voice)),
@@ -135,9 +147,18 @@ impl Channel {
         bans.chain(modes.into_iter().flatten()).collect()
     }
 
-    pub(super) fn claim_rank(&mut self, presence: PresenceId, user: User) {
-        let due = self.access.get(&user).copied();
-        self.members.entry(presence).and_modify(|rank| *rank = due.max(*rank));
+    /// Returns whether the presence has one of `rights` that bypasses `obstacle`.
+    pub(super) fn bypasses(&self, presence: Presence, obstacle: JoinRestriction, rights: &[Right]) -> bool {
+        rights.iter().any(|right| self.has(presence, *right) && right.bypasses(obstacle))
+    }
+
+    /// Returns the rank that the access list or the settings give to an account.
+    pub(super) fn account_rank(&self, user: User) -> Option<Rank> {
+        self.access.get(&user).copied().max(self.declared_operators.contains(&user).then_some(Rank::Op))
+    }
+
+    pub(crate) fn rank_of(&self, presence: PresenceId) -> Option<Rank> {
+        self.members.get(&presence)?.rank()
     }
 
     pub(super) fn passes(&mut self) -> impl Iterator<Item = &mut BTreeSet<User>> {
@@ -152,7 +173,7 @@ impl Model {
         if self.forget_if_archived(user, name) {
             return Some(Expected::Nothing);
         }
-        let first_rank = (!self.channels.contains_key(name)).then_some(Rank::Op);
+        let independent_ranks = (!self.channels.contains_key(name)).then_some(Rank::Op).into_iter().collect();
         let channel = self.channels.entry(name).or_default();
         if channel.members.contains_key(&number) {
             return None;
@@ -171,16 +192,17 @@ impl Model {
                 _ => {}
             }
         }
-        if !remaining.is_empty() {
+        if !remaining.is_empty() && presence.operator_account.is_none() {
             return Some(Expected::NotJoined(remaining));
         }
-        channel.members.insert(number, first_rank);
-        channel.claim_rank(number, user);
+        let basis = self.basis_of_join(number, name, given)?;
+        let channel = self.channels.get_mut(name)?;
+        channel.members.insert(number, Member { basis, independent_ranks, ..Member::default() });
         channel.awaits_return = false;
         // A guest's invitation ends with the first join. A guest who has signed in since the invitation is
         // treated like one who signs in after joining.
         let was_invited_guest = channel.invitations.remove(&presence.guest).is_some();
-        if let Some(account) = self.accounts.get_mut(&user) {
+        if let Some(account) = self.accounts.get_mut(&user).filter(|_| basis != Basis::ServerOperator) {
             account.channels.insert(name);
             channel.joined_accounts.insert(user);
             if let Some((_, passes)) = channel.key.as_mut().filter(|(key, _)| Some(*key) == given) {
@@ -198,23 +220,21 @@ impl Model {
         if self.forget_if_archived(user, name) {
             return Some(());
         }
-        let mut members = self.channels.get(name).into_iter().flat_map(|channel| channel.members.keys());
+        let memberships = self.memberships(user, name);
         // `PART` removes a channel from the account's list even if the account can no longer join it.
-        if members.any(|member| self.presences[member].user == user) || self.awaits_upgrade {
-            self.only_member_of_its_user(presence, name)?;
-            self.channels.get_mut(name)?.members.remove(&presence);
+        if !memberships.is_empty() || self.awaits_upgrade {
+            // Unspecified: whether an account has left a channel while it is still a member under another nick.
+            (memberships == [presence]).then_some(())?;
+            self.channel(name).members.remove(&presence);
         }
         self.end_passes(user, name);
         Some(())
     }
 
-    /// Returns `Some` if `presence` is its user's only presence in the channel.
-    ///
-    /// It is unspecified whether an account has left a channel while it is still a member under another nick.
-    pub(super) fn only_member_of_its_user(&self, presence: PresenceId, name: Name) -> Option<()> {
-        let members = self.channels.get(name)?.members.keys();
-        let own = members.filter(|member| self.presences[*member].user == self.presences[&presence].user);
-        own.eq([&presence]).then_some(())
+    /// Returns the presences of `user` that are in the channel.
+    pub(super) fn memberships(&self, user: User, name: Name) -> Vec<PresenceId> {
+        let members = self.channels.get(name).into_iter().flat_map(|channel| channel.members.keys());
+        members.copied().filter(|member| self.presences[member].user == user).collect()
     }
 
     /// Revokes the user's `+i` and `+k` bypasses after a part or kick, and removes the channel from the
@@ -229,7 +249,6 @@ impl Model {
         if let Some(account) = self.accounts.get_mut(&user) {
             account.channels.remove(name);
         }
-        self.end_empty_channels();
     }
 
     /// Returns `Some` if the effect of signing in is specified for `presence`.
@@ -248,7 +267,7 @@ impl Model {
     /// Unused invitations stay with the guest.
     pub(super) fn hand_over_channels(&mut self, presence: PresenceId, account: User) {
         for (name, channel) in &mut self.channels {
-            if channel.members.contains_key(&presence) {
+            if channel.members.get(&presence).is_some_and(|member| member.basis != Basis::ServerOperator) {
                 channel.joined_accounts.insert(account);
                 channel.passes().for_each(|passes| passes.extend([account]));
                 self.accounts.entry(account).and_modify(|account| account.channels.extend([*name]));

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{Expected, Model, PresenceId, User, join::Channel};
-use crate::rights::steps::{DECLARED, Name, Rank};
+use super::{Expected, Model, PresenceId, User, join::Channel, sources::Basis};
+use crate::rights::steps::{Name, Rank};
 
 impl Channel {
     pub(super) fn is_temporary(&self) -> bool {
-        self.access.is_empty() && !self.is_kept
+        self.access.is_empty() && !self.is_kept && !self.is_declared
     }
 
     pub(crate) fn founder(&self) -> Option<User> {
@@ -31,20 +31,27 @@ impl Model {
 
     /// Makes `account` the founder of a registered channel, which becomes kept.
     pub(super) fn transfer(&mut self, name: Name, account: User) -> Option<()> {
-        let presences: Vec<_> = self.presences_of(account).collect();
         let channel = self.channels.get_mut(name)?;
-        if name != DECLARED && !channel.is_temporary() {
+        if !channel.is_declared && !channel.is_temporary() {
             channel.access.retain(|_, rank| *rank != Rank::Founder);
             channel.access.insert(account, Rank::Founder);
             channel.is_kept = true;
-            presences.into_iter().for_each(|presence| channel.claim_rank(presence, account));
         }
         Some(())
     }
 
+    /// Ends a registration. The founder's nick that does so retains its rank and its membership.
+    pub(super) fn unregister_as_founder(&mut self, presence: PresenceId, name: Name) -> Option<()> {
+        if let Some(member) = self.channel(name).members.get_mut(&presence) {
+            member.independent_ranks.insert(Rank::Founder);
+            member.basis = Basis::Nothing;
+        }
+        self.unregister(name)
+    }
+
     pub(super) fn unregister(&mut self, name: Name) -> Option<()> {
         let channel = self.channels.get_mut(name)?;
-        if name != DECLARED {
+        if !channel.is_declared {
             channel.access.clear();
             channel.is_kept = false;
             channel.former_members = None;
@@ -56,7 +63,7 @@ impl Model {
     /// Returns the lifetime of an existing channel, as `CHANNELINFO` reports it.
     pub(crate) fn lifetime(&self, name: Name) -> &'static str {
         match &self.channels[name] {
-            _ if name == DECLARED => "declared",
+            channel if channel.is_declared => "declared",
             channel if channel.is_kept => "kept",
             channel if channel.is_temporary() => "temporary",
             _ => "registered",
@@ -72,6 +79,10 @@ impl Model {
         let is_present =
             |account| self.presences_of(account).any(|presence| channel.members.contains_key(&presence));
         let absent = channel.joined_accounts.iter().filter(|account| !is_present(**account));
-        absent.filter_map(|account| self.account_name(*account)).collect()
+        let accounts = absent.filter_map(|account| self.accounts.get(account));
+        accounts
+            .filter(|account| !account.is_locked && !self.suspended.contains(account.name))
+            .map(|account| account.name)
+            .collect()
     }
 }

@@ -7,28 +7,43 @@
 //! - `preferences.rs`: who may send direct messages to a user, and notification levels.
 //! - `users.rs`: sessions, nicks and accounts.
 //! - `moderate.rs`: channel moderation.
+//! - `admission.rs`, `administration.rs`: signing in, and the ways in which administrators revoke access.
+//! - `sources.rs`: ranks, memberships and server operator status, which end with their sources.
+//! - `push.rs`: push subscriptions.
 //!
 //! A step function returns `None`, and changes nothing, if the step is impossible or the rules do not specify
 //! its effect. Comments mark the latter cases as "Unspecified".
 
+mod administration;
+mod admission;
 mod archives;
 mod change;
 mod join;
 mod kept_channels;
 mod moderate;
 mod preferences;
+mod push;
 mod read;
 mod redact;
+mod sources;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{join::Channel, preferences::Preferences, read::Message};
-pub(crate) use self::{
-    join::{JoinRestriction, Right},
-    read::{Conversation, MessageNumber},
+use self::{
+    admission::{Claims, Tokens},
+    preferences::Preferences,
+    push::Subscription,
+    read::Message,
 };
-use crate::rights::steps::{Action, DECLARED, Device, Form, MANAGED, Name, Rank, Step};
+pub(crate) use self::{
+    join::{Channel, JoinRestriction, Right},
+    read::{Conversation, MessageNumber},
+    sources::HeldRight,
+};
+use crate::rights::steps::{
+    Action, DECLARED, Device, Form, INITIAL_SETTINGS, MANAGED_ACCOUNTS, Name, Setting, Step,
+};
 
 /// Identifies an account, or a guest until it leaves. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +54,7 @@ pub(crate) struct User(usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PresenceId(usize);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Model {
     /// Whether the room is still below the feature level at which the modeled rules apply.
     pub(crate) awaits_upgrade: bool,
@@ -51,13 +66,30 @@ pub(crate) struct Model {
     departed: BTreeMap<User, Name>,
     messages: Vec<Message>,
     preferences: BTreeMap<User, Preferences>,
+    settings: BTreeSet<Setting>,
+    suspended: BTreeSet<Name>,
+    /// The account names that are banned from the server.
+    banned: BTreeSet<Name>,
+    pub(crate) tokens: Tokens,
+    subscriptions: BTreeMap<Device, Subscription>,
+    /// The devices that have had a session.
+    pub(crate) known_devices: BTreeSet<Device>,
+    /// Number of resume windows that have passed.
+    window: u64,
     /// Source of all IDs. It also serves as a logical clock.
     counter: usize,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Account {
     pub(crate) name: Name,
+    pub(crate) has_password: bool,
+    has_certificate: bool,
+    /// The latest claims, if the account belongs to the identity provider.
+    claims: Option<Claims>,
+    is_managed: bool,
+    is_locked: bool,
+    is_always_on: bool,
     /// No rule depends on the display name.
     pub(crate) display_name: Option<Name>,
     /// The channels that the web client rejoins for this account.
@@ -77,13 +109,23 @@ pub(crate) struct Presence {
     /// The guest identity that applies while the user is not signed in.
     guest: User,
     pub(crate) nick: Name,
+    first_device: Device,
+    /// Whether the user connected with the current shared password.
+    knows_shared_password: bool,
+    /// The account through which the user is a server operator.
+    pub(crate) operator_account: Option<User>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Session {
     pub(crate) presence: PresenceId,
     pub(crate) is_connected: bool,
     /// Whether the session has had no connection since its node went away.
     is_lost_to_outage: bool,
+    /// Whether the client signed in before the latest revocation of its account's credentials.
+    has_outdated_sign_in: bool,
+    /// The device that received the session's device token.
+    token_owner: Option<Device>,
     /// Messages that the client must receive, either immediately or when it resumes.
     pub(crate) due: Vec<MessageNumber>,
 }
@@ -95,6 +137,8 @@ pub(crate) enum Expected {
     Nothing,
     SignedIn,
     NotSignedIn,
+    /// The client gets no session.
+    Rejected,
     /// The JOIN succeeds. Lists the permissions without which it would have been rejected.
     Joined(Vec<Right>),
     /// The JOIN is rejected because of any one of the listed restrictions.
@@ -110,28 +154,48 @@ pub(crate) enum Expected {
 
 impl Model {
     pub(crate) fn new(awaits_upgrade: bool) -> Self {
-        let mut model = Self { awaits_upgrade, ..Self::default() };
-        let managed = User(model.next_number());
-        model.accounts.insert(managed, Account { name: MANAGED, ..Account::default() });
-        let access = BTreeMap::from([(managed, Rank::Op)]);
-        model.channels.insert(DECLARED, Channel { access, ..Channel::default() });
+        let mut model = Self { awaits_upgrade, settings: INITIAL_SETTINGS.into(), ..Self::default() };
+        for name in MANAGED_ACCOUNTS {
+            model.add_managed_account(name);
+        }
+        model.channels.insert(DECLARED, Channel { is_declared: true, ..Channel::default() });
+        model.follow_sources();
         model
     }
 
     pub(crate) fn apply(&mut self, step: Step) -> Option<Expected> {
+        let expected = self.apply_direct_effects(step)?;
+        self.follow_sources();
+        Some(expected)
+    }
+
+    fn apply_direct_effects(&mut self, step: Step) -> Option<Expected> {
         if self.awaits_upgrade && !is_same_before_upgrade(step) {
             return None;
         }
         match step {
-            Step::Connect { device, nick, account } => return self.connect(device, nick, account),
+            Step::Connect { device, nick, sign_in } => return self.connect(device, nick, sign_in),
             Step::By(device, action) => return self.act(device, action),
+            Step::Resume(device) if !self.sessions.contains_key(&device) => {
+                return self.known_devices.contains(&device).then_some(Expected::Rejected);
+            }
             Step::Resume(device) => {
                 let session = self.sessions.get_mut(&device).filter(|session| !session.is_connected)?;
                 session.is_connected = true;
                 session.is_lost_to_outage = false;
             }
-            Step::ResetPassword(name) => self.sign_out(self.account_named(name)?, None),
-            Step::DropAccount(name) => self.drop_account(self.droppable(self.account_named(name)?)?),
+            Step::Administer(change) => self.administer(change)?,
+            Step::AdministerDuringJoin(change, device, name) => {
+                // The change may be impossible, and must then leave the model as it was.
+                let mut next = self.clone();
+                next.apply(Step::By(device, Action::Join(name, None)))?;
+                next.administer(change)?;
+                *self = next;
+            }
+            Step::AdministerAndRestart(change) => {
+                self.administer(change)?;
+                self.lose_connections();
+            }
             Step::TransferChannel { channel, account } => {
                 self.transfer(channel, self.account_named(account)?)?;
             }
@@ -163,10 +227,20 @@ impl Model {
                 // A guest sets only its own real name.
                 self.accounts.entry(user).and_modify(|account| account.display_name = name);
             }
-            Action::Register => return self.register(presence),
-            Action::Identify(name) | Action::Authenticate(name) => return self.sign_in(presence, name),
-            Action::ChangePassword | Action::RemoveCertificate => {
-                self.sign_out(self.registered(user)?, Some(device));
+            Action::Register => return self.register(device),
+            Action::SignIn(sign_in) => return self.sign_in(device, sign_in),
+            Action::SignOut(owner) => self.tokens.of_devices.get_mut(&owner)?.is_revoked = true,
+            Action::SignOutEverywhere => self.sign_out_everywhere(self.account_name(user).map(|_| user)?),
+            Action::AlwaysOn(is_on) => self.accounts.get_mut(&user)?.is_always_on = is_on,
+            Action::SubscribeToPushes => self.subscribe(device)?,
+            Action::Oper => return self.become_server_operator(device, None),
+            Action::OperWithPassword(name) => return self.become_server_operator(device, Some(name)),
+            Action::Deoper => _ = self.presences.get_mut(&presence)?.operator_account.take()?,
+            Action::ChangePassword => self.change_password(self.registered(user)?, Some(device))?,
+            Action::AddCertificate => self.accounts.get_mut(&self.registered(user)?)?.has_certificate = true,
+            Action::RemoveCertificate => {
+                self.accounts.get_mut(&self.registered(user)?)?.has_certificate = false;
+                self.sign_out(user, Some(device));
             }
             Action::Drop => self.drop_account(self.droppable(user)?),
             Action::DropEverything => return Some(self.drop_everything(self.droppable(user)?)),
@@ -183,6 +257,24 @@ impl Model {
             Action::Moderate(name, moderation) => self.moderate(presence, name, moderation)?,
         }
         Some(Expected::Nothing)
+    }
+
+    fn add_managed_account(&mut self, name: Name) {
+        let user = User(self.next_number());
+        self.accounts.insert(
+            user,
+            Account {
+                name,
+                is_managed: true,
+                has_password: true,
+                has_certificate: true,
+                ..Account::default()
+            },
+        );
+    }
+
+    fn channel(&mut self, name: Name) -> &mut Channel {
+        self.channels.get_mut(name).expect("the channel exists")
     }
 
     fn next_number(&mut self) -> usize {
@@ -205,8 +297,8 @@ fn is_same_before_upgrade(step: Step) -> bool {
                 | Action::Part(_)
                 | Action::Moderate(_, Register | Access(..))
         ),
-        Step::ResetPassword(_)
-        | Step::DropAccount(_)
+        Step::Administer(_)
+        | Step::AdministerAndRestart(_)
         | Step::TransferChannel { .. }
         | Step::PostByHook(_) => false,
         _ => true,

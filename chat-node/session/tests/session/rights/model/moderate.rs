@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use super::{
     Model, PresenceId, User,
-    join::{Channel, Invitation},
+    join::Invitation,
     preferences::insert_or_remove,
     read::{Message, Side},
+    sources::Basis,
 };
 use crate::rights::steps::{Mask, Moderation, Name, Rank};
 
@@ -21,18 +22,35 @@ impl Model {
     ) -> Option<()> {
         let (user, at) = (self.presences[&presence].user, self.next_number());
         let channel = self.channels.get(name)?;
-        let rank = channel.members.get(&presence).copied().flatten();
+        let mut rank = channel.rank_of(presence);
+        if self.presences[&presence].operator_account.is_some() {
+            // The model covers only some commands of server operators.
+            let is_covered = matches!(
+                moderation,
+                Moderation::Op(..) | Moderation::Kick(_) | Moderation::InviteOnly(_) | Moderation::Key(_)
+            );
+            (is_covered && !channel.is_archived()).then_some(())?;
+            rank = Some(Rank::Founder);
+        }
         let is_allowed = match moderation {
             Moderation::Register | Moderation::Keep if channel.is_temporary() => {
                 rank >= Some(Rank::Op) && self.accounts.contains_key(&user)
             }
             Moderation::Register => false,
-            Moderation::Access(..) if channel.is_archived() => false,
+            Moderation::Access(..) if channel.is_archived() || channel.is_temporary() => false,
+            Moderation::Access(account, new_rank) if channel.founder() != Some(user) => {
+                let own = rank.max(channel.access.get(&user).copied());
+                let target = self.account_named(account)?;
+                let is_up_to_operator = new_rank.max(channel.access.get(&target).copied()) <= Some(Rank::Op);
+                own >= Some(Rank::Op) && is_up_to_operator && self.highest_rank(target, name) <= own
+            }
             Moderation::Archive | Moderation::Reopen => true,
             Moderation::Keep | Moderation::Transfer(_) | Moderation::Unregister | Moderation::Access(..) => {
                 channel.founder() == Some(user)
             }
-            Moderation::InviteOnly(_)
+            Moderation::Op(..)
+            | Moderation::Secret(_)
+            | Moderation::InviteOnly(_)
             | Moderation::AccountsOnly(_)
             | Moderation::OnlyAccountsSpeak(_)
             | Moderation::RestrictBroadcasts(_)
@@ -47,7 +65,8 @@ impl Model {
         if !is_allowed {
             return Some(());
         }
-        let members = channel.members.keys().map(|member| self.presences[member].user);
+        let members = channel.members.iter().filter(|(_, member)| member.basis != Basis::ServerOperator);
+        let members = members.map(|(id, _)| self.presences[id].user);
         let accounts: BTreeSet<User> = members.filter(|member| self.accounts.contains_key(member)).collect();
         match moderation {
             Moderation::Register => self.channel(name).access.extend([(user, Rank::Founder)]),
@@ -61,7 +80,7 @@ impl Model {
                     self.transfer(name, member)?;
                 }
             }
-            Moderation::Unregister => self.unregister(name)?,
+            Moderation::Unregister => self.unregister_as_founder(presence, name)?,
             Moderation::Archive => self.archive(presence, name)?,
             Moderation::Reopen => self.reopen(presence, name)?,
             Moderation::RestrictBroadcasts(is_set) => self.channel(name).restricts_broadcasts = is_set,
@@ -69,9 +88,15 @@ impl Model {
                 let account = self.account_named(account).filter(|account| *account != user)?;
                 self.channel(name).access.remove(&account);
                 self.channel(name).access.extend(rank.map(|rank| (account, rank)));
+                for id in self.memberships(account, name) {
+                    self.channel(name).members.get_mut(&id)?.is_demoted &= rank.is_none();
+                }
             }
             Moderation::Invite(nick) => self.invite(presence, name, Invitation { at, nick }, rank)?,
             Moderation::Kick(nick) => self.kick(name, nick, rank)?,
+            Moderation::Op(nick, true) => self.appoint(presence, name, self.holder_of(nick)?)?,
+            Moderation::Op(nick, false) => self.demote(name, self.holder_of(nick)?, rank)?,
+            Moderation::Secret(is_set) => self.channel(name).is_secret = is_set,
             Moderation::InviteOnly(true) => _ = self.channel(name).invite_passes.get_or_insert(accounts),
             Moderation::InviteOnly(false) => self.channel(name).invite_passes = None,
             Moderation::Key(key) => self.channel(name).key = key.map(|key| (key, accounts)),
@@ -90,7 +115,6 @@ impl Model {
                 insert_or_remove(&mut self.channel(name).invite_exceptions, account, is_set);
             }
         }
-        self.end_empty_channels();
         Some(())
     }
 
@@ -107,7 +131,11 @@ impl Model {
         let (nick, holder) = (invitation.nick, self.addressee(invitation.nick));
         let user = holder.map(|holder| self.presences[&holder].user).or(self.account_named(nick))?;
         let is_member = holder.is_some_and(|holder| self.channels[name].members.contains_key(&holder));
-        if is_member || !self.may_write_to(presence, user, holder)? {
+        let is_locked = self
+            .accounts
+            .get(&user)
+            .is_some_and(|account| account.is_locked || self.suspended.contains(account.name));
+        if is_member || is_locked || !self.may_write_to(presence, user, holder)? {
             return Some(());
         }
         if self.accounts.contains_key(&user) {
@@ -120,41 +148,66 @@ impl Model {
         Some(())
     }
 
+    /// Returns the highest rank that a user has through its account or under any nick.
+    fn highest_rank(&self, user: User, name: Name) -> Option<Rank> {
+        let channel = &self.channels[name];
+        self.presences_of(user).filter_map(|id| channel.rank_of(id)).chain(channel.account_rank(user)).max()
+    }
+
+    fn appoint(&mut self, by: PresenceId, name: Name, target: PresenceId) -> Option<()> {
+        let is_own_account = self.presences[&by].user == self.presences[&target].user;
+        let member = self.channel(name).members.get_mut(&target)?;
+        // Unspecified: a second source of the same rank, and another nick of the user's own account.
+        let is_operator = member.rank().max(member.account_rank) >= Some(Rank::Op);
+        (!is_operator && is_own_account == (by == target)).then_some(())?;
+        member.is_self_appointed = is_own_account;
+        member.independent_ranks.extend((!is_own_account).then_some(Rank::Op));
+        Some(())
+    }
+
+    /// Removes the operator rank from all nicks of a user.
+    fn demote(&mut self, name: Name, target: PresenceId, own: Option<Rank>) -> Option<()> {
+        let user = self.presences[&target].user;
+        self.channels[name].members.get(&target)?;
+        if self.highest_rank(user, name) > own {
+            return Some(());
+        }
+        for id in self.memberships(user, name) {
+            let member = self.channel(name).members.get_mut(&id)?;
+            member.independent_ranks.remove(&Rank::Op);
+            member.is_self_appointed = false;
+            member.is_demoted = member.account_rank == Some(Rank::Op);
+        }
+        Some(())
+    }
+
+    /// Removes a user with all its nicks, and revokes what the channel has granted to it.
     fn kick(&mut self, name: Name, nick: Name, own: Option<Rank>) -> Option<()> {
-        let member =
-            self.holder_of(nick).and_then(|presence| self.channels[name].members.get_key_value(&presence));
+        let member = self.holder_of(nick).filter(|id| self.channels[name].members.contains_key(id));
         let user = match member {
-            Some((_, rank)) if *rank > own || (*rank == own && own == Some(Rank::HalfOp)) => return Some(()),
-            Some((&presence, _)) => {
-                self.only_member_of_its_user(presence, name)?;
-                self.channel(name).members.remove(&presence);
-                self.presences[&presence].user
-            }
-            None => self.absent_account(name, nick)?,
+            Some(id) => self.presences[&id].user,
+            None => self.account_to_kick(name, nick)?,
         };
-        self.channel(name).invitations.remove(&user);
+        let rank = self.highest_rank(user, name);
+        if rank > own || (rank == own && own == Some(Rank::HalfOp)) {
+            return Some(());
+        }
+        let memberships = self.memberships(user, name);
+        let channel = self.channel(name);
+        channel.members.retain(|id, _| !memberships.contains(id));
+        channel.invitations.remove(&user);
+        channel.access.retain(|account, rank| *account != user || *rank == Rank::Founder);
         self.end_passes(user, name);
         Some(())
     }
 
-    /// Resolves the target of a `KICK` that names an account which is not currently in the channel.
-    fn absent_account(&mut self, name: Name, account: Name) -> Option<User> {
+    /// Resolves the target of a `KICK` that is an account name, but not a nick in the channel.
+    fn account_to_kick(&self, name: Name, account: Name) -> Option<User> {
         let user = self.account_named(account)?;
-        let (channel, account) = (self.channels.get_mut(name)?, &self.accounts[&user]);
-        let has_right =
-            channel.invitations.contains_key(&user) || channel.passes().any(|passes| passes.contains(&user));
-        // Unspecified if the account:
-        // - is a member under another nick;
-        // - is in the access list;
-        // - was invited as a guest; or
-        // - would lose nothing but the entry in its channel list.
-        let is_unspecified = channel.members.keys().any(|member| self.presences[member].user == user)
-            || channel.access.contains_key(&user)
-            || self
-                .presences
-                .values()
-                .any(|presence| presence.user == user && channel.is_invited(presence.guest))
-            || (!has_right && account.channels.contains(name));
+        let channel = &self.channels[name];
+        // Unspecified: the account was invited as a guest, or its channel list has an earlier channel of this name.
+        let is_unspecified = self.presences_of(user).any(|id| channel.is_invited(self.presences[&id].guest))
+            || (self.accounts[&user].channels.contains(name) && !channel.joined_accounts.contains(&user));
         (!is_unspecified).then_some(user)
     }
 
@@ -185,9 +238,5 @@ impl Model {
         self.channel(name).invitations.retain(|user, _| !cancelled.contains(user));
         self.channel(name).bans.insert(mask, at);
         Some(())
-    }
-
-    fn channel(&mut self, name: Name) -> &mut Channel {
-        self.channels.get_mut(name).expect("the channel exists")
     }
 }

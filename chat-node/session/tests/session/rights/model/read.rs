@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, Model, Presence, PresenceId, User};
+use super::{Expected, Model, Presence, PresenceId, User, sources::Member};
 use crate::rights::steps::{DECLARED, Device, Form, Name, Rank, is_channel};
 
 /// Messages are numbered in the order in which they were written.
@@ -15,6 +15,7 @@ pub(crate) enum Conversation {
     Direct(User, User),
 }
 
+#[derive(Clone)]
 pub(super) struct Message {
     pub(super) from: Side,
     pub(super) to: Option<Side>,
@@ -78,9 +79,31 @@ impl Model {
 
     /// Returns the messages that a search must find: all text messages that the client's user may read.
     pub(crate) fn searchable(&self, device: Device) -> BTreeSet<MessageNumber> {
-        let channels = self.channels.keys().filter_map(|name| self.history(device, name));
+        let searched = self.channels.iter().filter(|(_, channel)| {
+            !channel.is_archived() || self.is_archive_reader(self.presence_of(device), channel)
+        });
+        let channels = searched.filter_map(|(name, _)| self.history(device, name));
         let people = self.direct_conversations(device).into_values().map(|(_, numbers)| numbers);
         channels.chain(people).flatten().filter(|number| self.is_text(*number)).collect()
+    }
+
+    /// Returns whether the client sees a channel's topic and members.
+    ///
+    /// Unspecified: a readable archive, and a secret channel for a server operator who has not joined it.
+    pub(crate) fn is_visible(&self, device: Device, name: Name) -> Option<bool> {
+        let Some(channel) = self.channels.get(name) else { return Some(false) };
+        let may_read = self.history(device, name).is_some();
+        if channel.is_archived() {
+            return (!may_read).then_some(false);
+        }
+        let is_visible = may_read || !channel.is_secret;
+        (is_visible || self.presence_of(device).operator_account.is_none()).then_some(is_visible)
+    }
+
+    /// Returns the nicks in a channel, each with its highest rank.
+    pub(crate) fn members(&self, name: Name) -> BTreeMap<Name, Option<Rank>> {
+        let members = self.channels.get(name).into_iter().flat_map(|channel| &channel.members);
+        members.map(|(id, member)| (self.presences[id].nick, member.rank())).collect()
     }
 
     pub(super) fn is_shown(&self, number: MessageNumber) -> bool {
@@ -201,7 +224,7 @@ impl Model {
 
     pub(super) fn say(&mut self, presence: PresenceId, target: Name) -> Option<Expected> {
         let (from, number) = (self.side(presence), self.messages.len());
-        let rank = self.channels.get(target).and_then(|channel| *channel.members.get(&presence)?);
+        let rank = self.channels.get(target).and_then(|channel| channel.rank_of(presence));
         let form = match number % 7 {
             0 | 3 if !self.awaits_upgrade && rank >= Some(Rank::HalfOp) => Form::Topic,
             2 if !self.awaits_upgrade => Form::Multiline,
@@ -213,10 +236,10 @@ impl Model {
         let mut conversation = None;
         if is_channel(target) {
             let channel = self.channels.get_mut(target)?;
-            let may_speak = |rank: &&Option<_>| {
+            let may_speak = |rank: &Option<_>| {
                 rank.is_some() || !channel.only_accounts_speak || self.accounts.contains_key(&from.user)
             };
-            if let Some(rank) = channel.members.get(&presence).filter(may_speak) {
+            if let Some(rank) = channel.members.get(&presence).map(Member::rank).filter(may_speak) {
                 // The model does not cover which members a ban prevents from speaking.
                 (rank.is_some() || channel.bans.is_empty()).then_some(())?;
                 message.is_broadcast_suppressed =

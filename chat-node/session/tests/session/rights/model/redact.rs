@@ -22,7 +22,7 @@ impl Model {
         let archived = self.channels.get(target).filter(|channel| channel.is_archived());
         let rank = match archived {
             Some(channel) => channel.rank_without_membership(from.user),
-            None => members.and_then(|members| *members.get(&presence)?),
+            None => members.and_then(|members| members.get(&presence)?.rank()),
         };
         let is_readable = self.history(device, target).is_some_and(|history| history.contains(&number));
         if !is_readable || (original.from.user != from.user && rank < Some(Rank::HalfOp)) {

@@ -1,7 +1,7 @@
 //! Models identity: devices, presences, nicks, and guests who sign in to accounts.
 
 use super::{Account, Expected, Model, Presence, PresenceId, Session, User};
-use crate::rights::steps::{Device, MANAGED, Name};
+use crate::rights::steps::{Device, Name, Proof, SHARED, Setting, SignIn};
 
 /// The way in which a presence ends.
 #[derive(Clone, Copy, PartialEq)]
@@ -55,7 +55,7 @@ impl Model {
     /// Returns `user` if it is an account that its owner can change, that is, neither a guest nor a managed
     /// account.
     pub(super) fn registered(&self, user: User) -> Option<User> {
-        self.account_name(user).filter(|name| *name != MANAGED).map(|_| user)
+        self.accounts.get(&user).filter(|account| !account.is_managed).map(|_| user)
     }
 
     pub(super) fn nicks_of(&self, user: User) -> Vec<Name> {
@@ -66,31 +66,73 @@ impl Model {
             .collect()
     }
 
-    pub(super) fn connect(&mut self, device: Device, nick: Name, name: Option<Name>) -> Option<Expected> {
-        let account = match name {
-            Some(name) => Some(self.account_named(name)?),
-            None => None,
-        };
-        if self.account_named(nick).is_some_and(|owner| Some(owner) != account) {
+    pub(super) fn has_session(&self, presence: PresenceId) -> bool {
+        self.sessions.values().any(|session| session.presence == presence)
+    }
+
+    /// Returns whether the presence stays in the room without a session. A lock or lost claims do not change that.
+    pub(super) fn is_always_on(&self, presence: PresenceId) -> bool {
+        let Presence { user, nick, .. } = self.presences[&presence];
+        self.accounts.get(&user).is_some_and(|account| account.is_always_on && account.name == nick)
+            && !self.is_excluded(nick)
+    }
+
+    pub(super) fn connect(
+        &mut self,
+        device: Device,
+        nick: Name,
+        sign_in: Option<SignIn>,
+    ) -> Option<Expected> {
+        let name = sign_in.map(|SignIn(name, _)| name);
+        let holder = self.holder_of(nick);
+        // Clients that sign in with the same nick share it.
+        let owner = holder.map(|holder| self.presences[&holder].user).or(self.account_named(nick));
+        if owner.is_some() && owner != name.and_then(|name| self.account_named(name)) {
             return None;
         }
-        let presence = match self.holder_of(nick) {
-            // Clients that sign in with the same nick share it.
-            Some(presence) => (Some(self.presences[&presence].user) == account).then_some(presence)?,
-            None => {
-                let presence = PresenceId(self.next_number());
-                let guest = User(self.next_number());
-                let user = account.unwrap_or(guest);
-                self.presences.insert(presence, Presence { user, guest, nick });
-                self.accounts.entry(user).and_modify(|account| account.presences += 1);
-                presence
-            }
+        let is_admitted = match sign_in {
+            None => !self.has(Setting::Required),
+            Some(SignIn(SHARED, proof)) => (self.has(Setting::Required) && self.has(Setting::SharedPassword))
+                .then_some(proof != Proof::PreviousPassword)?,
+            Some(sign_in) => self.authenticate(device, sign_in)?,
         };
+        if !is_admitted {
+            return Some(Expected::Rejected);
+        }
+        let account = name.and_then(|name| self.account_named(name));
+        let presence = holder.unwrap_or_else(|| PresenceId(self.next_number()));
+        if holder.is_none() {
+            let guest = User(self.next_number());
+            let user = account.unwrap_or(guest);
+            let knows_shared_password = name == Some(SHARED);
+            self.presences.insert(
+                presence,
+                Presence {
+                    user,
+                    guest,
+                    nick,
+                    first_device: device,
+                    knows_shared_password,
+                    operator_account: None,
+                },
+            );
+            self.accounts.entry(user).and_modify(|account| account.presences += 1);
+        }
+        self.known_devices.insert(device);
         self.sessions.insert(
             device,
-            Session { presence, is_connected: true, is_lost_to_outage: false, due: Vec::new() },
+            Session {
+                presence,
+                is_connected: true,
+                is_lost_to_outage: false,
+                has_outdated_sign_in: false,
+                token_owner: None,
+                due: Vec::new(),
+            },
         );
-        Some(if account.is_some() { Expected::SignedIn } else { Expected::NotSignedIn })
+        let Some(sign_in) = account.and(sign_in) else { return Some(Expected::Nothing) };
+        self.remember_device(device, sign_in);
+        Some(Expected::SignedIn)
     }
 
     pub(super) fn change_nick(&mut self, presence: PresenceId, nick: Name) -> Option<()> {
@@ -106,34 +148,43 @@ impl Model {
         Some(())
     }
 
-    pub(super) fn register(&mut self, presence: PresenceId) -> Option<Expected> {
+    pub(super) fn register(&mut self, device: Device) -> Option<Expected> {
+        let presence = self.sessions[&device].presence;
         let Presence { user, nick, .. } = self.presences[&presence];
         if self.accounts.contains_key(&user) {
             return (!self.awaits_upgrade).then_some(Expected::NotSignedIn);
         }
         self.may_sign_in(presence)?;
+        if self.is_excluded(nick) || (self.has(Setting::Required) && self.has(Setting::Allow)) {
+            return Some(Expected::NotSignedIn);
+        }
         let account = User(self.next_number());
-        self.accounts.insert(account, Account { name: nick, ..Account::default() });
-        self.sign_in(presence, nick)
+        self.accounts.insert(account, Account { name: nick, has_password: true, ..Account::default() });
+        self.sign_in(device, SignIn(nick, Proof::NickServ))
     }
 
     /// Signs a guest in. The account takes over the guest's conversations and channels.
     ///
     /// A client that is already signed in must reconnect to use another account.
-    pub(super) fn sign_in(&mut self, presence: PresenceId, name: Name) -> Option<Expected> {
-        let (user, account) = (self.presences[&presence].user, self.account_named(name)?);
-        if !self.accounts.contains_key(&user) {
-            self.may_sign_in(presence)?;
+    pub(super) fn sign_in(&mut self, device: Device, sign_in @ SignIn(name, _): SignIn) -> Option<Expected> {
+        let presence = self.sessions[&device].presence;
+        let user = self.presences[&presence].user;
+        match self.account_name(user) {
+            None => self.may_sign_in(presence)?,
+            Some(own) if own != name => return Some(Expected::NotSignedIn),
+            Some(_) => {}
+        }
+        if !self.authenticate(device, sign_in)? {
+            return Some(Expected::NotSignedIn);
+        }
+        let account = self.account_named(name)?;
+        if user != account {
             self.presences.get_mut(&presence)?.user = account;
             self.hand_over_messages(user, account);
             self.hand_over_channels(presence, account);
-        } else if user != account {
-            return Some(Expected::NotSignedIn);
         }
         self.forget_shared_deliveries(presence);
-        for channel in self.channels.values_mut() {
-            channel.claim_rank(presence, account);
-        }
+        self.remember_device(device, sign_in);
         Some(Expected::SignedIn)
     }
 
@@ -149,6 +200,10 @@ impl Model {
     }
 
     pub(super) fn pass_resume_window(&mut self) {
+        self.window += 1;
+        // The provider's tokens expire.
+        self.tokens.of_provider.clear();
+        self.follow_sources();
         for channel in self.channels.values_mut() {
             channel.awaits_return = false;
         }
@@ -161,14 +216,21 @@ impl Model {
 
     pub(super) fn end_session(&mut self, device: Device, ending: Ending) {
         let presence = self.sessions.remove(&device).expect("the device has a session").presence;
-        if self.devices(|session| session.presence == presence).is_empty() {
+        if !self.has_session(presence) && !self.is_always_on(presence) {
             self.end_presence(presence, ending);
         }
     }
 
+    pub(super) fn end_presences_of(&mut self, user: User) {
+        for presence in self.presences_of(user).collect::<Vec<_>>() {
+            self.end_presence(presence, Ending::Disconnected);
+        }
+    }
+
     /// Removes a presence from the room. Neither `QUIT` nor a lost connection ends an account's permissions.
-    fn end_presence(&mut self, presence: PresenceId, ending: Ending) {
-        let Presence { user, guest, nick } = self.presences.remove(&presence).expect("the presence goes on");
+    pub(super) fn end_presence(&mut self, presence: PresenceId, ending: Ending) {
+        let Presence { user, guest, nick, .. } =
+            self.presences.remove(&presence).expect("the presence goes on");
         self.sessions.retain(|_, session| session.presence != presence);
         self.hand_over_preferences(guest, user);
         if user == guest {

@@ -1,12 +1,15 @@
 //! Generates random steps from a seed. The generator reads the model only to favor steps that have an effect.
 
+mod revocations;
+
 use chat_log::random::SplitMix64;
 
+pub(crate) use self::revocations::Story;
 use super::{
     model::Model,
     steps::{
-        Action, CHANNELS, DECLARED, Device, Key, Mask, Moderation, NICKS, Name, Preference, REGULAR, Rank,
-        Step, is_channel,
+        Action, CHANNELS, Change, DECLARED, Device, Key, Mask, Moderation, NICKS, Name, Preference, Proof,
+        REGULAR, Rank, SignIn, Step, is_channel,
     },
 };
 
@@ -82,13 +85,17 @@ impl StepGenerator {
             160..165 => Action::LoseConnection,
             165..173 => Action::Nick(self.nick()),
             173..179 if REGISTERED.contains(&model.presence_of(device).nick) => Action::Register,
-            173..184 => self.pick(&[Action::Identify(account), Action::Authenticate(account)]),
+            173..184 => Action::SignIn(SignIn(account, self.pick(&[Proof::NickServ, Proof::Plain]))),
             184..188 => {
                 self.pick(&[Action::ChangePassword, Action::ChangePassword, Action::RemoveCertificate])
             }
             188..191 => self.pick(&[Action::Drop, Action::DropEverything]),
             191 => self.pick(&[Action::DropEverything, Action::DropEverythingAndFailOver]),
-            192..195 => return vec![self.pick(&[Step::ResetPassword(account), Step::DropAccount(account)])],
+            192..195 => {
+                return vec![Step::Administer(
+                    self.pick(&[Change::ResetPassword(account), Change::DropAccount(account)]),
+                )];
+            }
             195..198 => return vec![Step::ResumeWindowPasses],
             198..200 => return vec![self.pick(&[Step::Restart, Step::FailOver])],
             200..210 => return self.change_ownership(model, &connected),
@@ -116,7 +123,7 @@ impl StepGenerator {
             Action::Quit,
         ];
         let actions = account.is_none().then_some(Action::Register).into_iter().chain(actions);
-        let connect = Step::Connect { device, nick: REGULAR, account };
+        let connect = Step::connect(device, REGULAR, account);
         [connect].into_iter().chain(actions.map(|action| Step::By(device, action))).collect()
     }
 
@@ -130,7 +137,7 @@ impl StepGenerator {
             (lost.into_iter().map(Step::Resume).collect(), Vec::new());
         for name in model.accounts.values().map(|account| account.name) {
             let device = self.new_device();
-            arrivals.push(Step::Connect { device, nick: name, account: Some(name) });
+            arrivals.push(Step::connect(device, name, Some(name)));
             arrivals.extend(CHANNELS.map(|channel| Step::By(device, Action::Join(channel, None))));
             erasure.extend((name == REGULAR).then_some(Step::By(device, Action::DropEverything)));
         }
@@ -149,7 +156,7 @@ impl StepGenerator {
             _ => (other_nick, None, None),
         };
         let actions = first.into_iter().chain([self.join(model)]).map(|action| Step::By(device, action));
-        [Step::Connect { device, nick, account }].into_iter().chain(actions).collect()
+        [Step::connect(device, nick, account)].into_iter().chain(actions).collect()
     }
 
     /// Generates steps in which the client usually parts or reconnects, and then tries to join again.
@@ -159,10 +166,7 @@ impl StepGenerator {
         let mut steps = match self.below(4) {
             0 => vec![Step::By(device, Action::Part(self.busy_channel))],
             1 => Vec::new(),
-            _ => vec![
-                Step::By(device, Action::Quit),
-                Step::Connect { device: next, nick: presence.nick, account },
-            ],
+            _ => vec![Step::By(device, Action::Quit), Step::connect(next, presence.nick, account)],
         };
         let join = self.join(model);
         steps.extend([device, next].map(|device| Step::By(device, join)));
@@ -193,7 +197,7 @@ impl StepGenerator {
             if self.chance(70) {
                 steps.push(Step::By(device, Action::Quit));
                 device = self.new_device();
-                steps.push(Step::Connect { device, nick, account });
+                steps.push(Step::connect(device, nick, account));
             }
         }
         steps
@@ -219,11 +223,11 @@ impl StepGenerator {
     /// Generates steps in which the account `nick` is deleted, and a new client registers the name and tries to
     /// join. Also returns that client.
     fn replace_account(&mut self, model: &Model, nick: Name) -> (Vec<Step>, Device) {
-        let mut steps = vec![Step::DropAccount(nick)];
+        let mut steps = vec![Step::Administer(Change::DropAccount(nick))];
         let owners = model.devices(|session| Some(session.presence) == model.holder_of(nick));
         steps.extend(owners.into_iter().map(|owner| Step::By(owner, Action::Quit)));
         let device = self.new_device();
-        steps.push(Step::Connect { device, nick, account: None });
+        steps.push(Step::connect(device, nick, None));
         steps.extend([Action::Register, self.join(model)].map(|action| Step::By(device, action)));
         (steps, device)
     }
@@ -448,7 +452,7 @@ fn moderator(model: &Model, name: Name, connected: &[Device]) -> Device {
     let rank = |device: &&Device| {
         let channel = model.channels.get(name)?;
         let member = channel.members.get(&model.sessions[*device].presence)?;
-        Some((*member, channel.access.get(&model.presence_of(**device).user)))
+        Some((member.rank(), channel.access.get(&model.presence_of(**device).user)))
     };
     *connected.iter().max_by_key(rank).expect("somebody is connected")
 }

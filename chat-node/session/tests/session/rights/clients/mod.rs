@@ -1,45 +1,47 @@
 //! Executes steps against the real session layer by sending IRC commands.
 
-use std::collections::BTreeMap;
+mod administrator;
+mod sign_in;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use std::collections::{BTreeMap, BTreeSet};
+
 use chat_features::FeatureLevel;
 use chat_protocol::Line;
-use chat_session::{ClientInfo, ConnectionId, Framing, HookAddressees, HookPost, HookRate};
-use chat_state::{
-    command::Fingerprint,
-    settings::{DeclaredChannel, Settings},
-};
-use contract::{config::ConnectionLimits, duration::Span};
+use chat_session::{ConnectionId, HookAddressees, HookPost, HookRate, PushMessage};
+use chat_state::settings::Settings;
+use contract::{config::ConnectionLimits, duration::Span, push::Push};
 
+use self::{administrator::lifetime_ms, sign_in::Secrets};
 use super::{
     model::MessageNumber,
-    steps::{Action, DECLARED, Device, Form, Key, MANAGED, Mask, Moderation, NICKS, Name, Preference, Step},
+    steps::{
+        Action, DEVICE_TOKEN_LIFETIME_WINDOWS, Device, Form, INITIAL_SETTINGS, Key, MANAGED_ACCOUNTS, Mask,
+        Moderation, NICKS, Name, Preference, Setting, Step,
+    },
 };
 use crate::harness::room::Room;
 
 /// The resume window. It is longer than a whole run, so only [`Step::ResumeWindowPasses`] lets it expire.
 const RESUME_WINDOW_MS: u64 = 60 * 60 * 1000;
 const YEAR_S: u64 = 365 * 24 * 60 * 60;
-/// Time to wait for background jobs after a step that triggers them. The jobs remove signed-out users, erase
-/// messages, and drop channel registrations at a rate of one shard per second.
-const BACKGROUND_JOBS_MS: u64 = 6000;
+/// Time to wait after a step that changes the source of a right. With the time between two steps, it makes the five
+/// seconds within which a revocation must take effect.
+const REVOCATION_MS: u64 = 4900;
 const LEVEL_BEFORE_RULES: FeatureLevel = FeatureLevel(4);
 
-const CAPABILITIES: &str =
-    "sasl batch message-tags server-time echo-message standard-replies draft/chathistory chatroom.dev/resume";
-/// Capabilities that the room offers only after its feature level was raised.
-const LATER_CAPABILITIES: &str = "chatroom.dev/channels chatroom.dev/preferences \
-    draft/multiline draft/message-redaction draft/event-playback soju.im/search";
-const SERVER_OPERATOR: Name = "root";
-/// The device of the server operator, whose connection lasts for a single step.
-const OPERATOR_DEVICE: Device = Device(0);
+/// The keys of a push subscription. The public key is the generator of P-256.
+const PUSH_KEYS: &str = "p256dh=BGsX0fLhLEJH-Lzm5WOkQPJ3A32BLeszoPShOUXYmMKWT-NC4v4af5uO5-tKfA-eFivOM1drMV7Oy7ZAaDe_UfU;\
+    auth=AAAAAAAAAAAAAAAAAAAAAA";
 
 pub(crate) struct Clients {
     pub(crate) room: Room,
     pub(crate) all: BTreeMap<Device, Client>,
-    passwords: BTreeMap<Name, String>,
-    passwords_made: usize,
+    pub(crate) secrets: Secrets,
+    settings: BTreeSet<Setting>,
+    /// The managed accounts that are in the Secret.
+    secret_entries: BTreeSet<Name>,
+    /// The messages that the room has offered to the push thread.
+    pub(crate) push_messages: BTreeMap<MessageNumber, PushMessage>,
     msgids: BTreeMap<MessageNumber, String>,
     /// The lines sent in all steps so far, for the failure report.
     pub(crate) sent: Vec<String>,
@@ -48,7 +50,6 @@ pub(crate) struct Clients {
 #[derive(Default)]
 pub(crate) struct Client {
     pub(crate) connection: Option<ConnectionId>,
-    token: String,
     /// The notification level of each conversation, as the server last listed them.
     pub(crate) notification_levels: BTreeMap<String, String>,
     /// The lines that the client has received since the last check.
@@ -120,7 +121,6 @@ pub(crate) struct Context {
 impl Clients {
     pub(crate) fn new(shards: u16, awaits_upgrade: bool) -> Self {
         let settings = Settings {
-            channels: vec![DeclaredChannel { name: DECLARED.into(), topic: String::new() }],
             resume_window_ms: RESUME_WINDOW_MS,
             history_max_age_ms: YEAR_S * 1000,
             ..Settings::default()
@@ -132,34 +132,42 @@ impl Clients {
         };
         let level = if awaits_upgrade { LEVEL_BEFORE_RULES } else { FeatureLevel::SUPPORTED };
         let room = Room::new(shards, settings, limits, level, |config| {
-            config.server_operators = vec![SERVER_OPERATOR.into()];
-            config.channel_operators.insert(DECLARED.into(), vec![MANAGED.into()]);
+            config.identity_provider = Some("https://login.test".into());
+            config.stay_signed_in_ms = lifetime_ms(DEVICE_TOKEN_LIFETIME_WINDOWS);
+            config.push = Some(Push { allowed_hosts: vec!["push.invalid".into()], ..Push::default() });
         });
         let mut clients = Self {
             room,
             all: BTreeMap::new(),
-            passwords: BTreeMap::new(),
-            passwords_made: 0,
+            secrets: Secrets::default(),
+            settings: INITIAL_SETTINGS.into(),
+            secret_entries: MANAGED_ACCOUNTS.into(),
+            push_messages: BTreeMap::new(),
             msgids: BTreeMap::new(),
             sent: Vec::new(),
         };
-        clients.manage(SERVER_OPERATOR);
-        clients.manage(MANAGED);
+        clients.load_settings();
+        clients.load_secret();
+        clients.room.advance_time(REVOCATION_MS);
         clients
     }
 
     pub(crate) fn execute(&mut self, step: Step, context: Context) {
         match step {
-            Step::Connect { device, nick, account } => self.connect(device, nick, account),
+            Step::Connect { device, nick, sign_in } => self.connect(device, nick, sign_in),
             Step::By(device, action) => self.act(device, action, context),
             Step::Resume(device) => self.resume(device),
-            Step::ResetPassword(MANAGED) => self.manage(MANAGED),
-            Step::ResetPassword(account) => {
-                let password = self.new_password(account);
-                self.as_server_operator(&format!("NS PASSWD {account} {password}"));
+            Step::Administer(change) => self.administer(change),
+            Step::AdministerDuringJoin(change, device, channel) => {
+                self.room.pause_logs(false, true);
+                self.send(device, &format!("JOIN {channel}"));
+                self.administer(change);
+                self.room.advance_time(REVOCATION_MS);
+                self.room.pause_logs(false, false);
             }
-            Step::DropAccount(account) => {
-                self.as_server_operator(&format!("NS DROP {account}"));
+            Step::AdministerAndRestart(change) => {
+                self.administer(change);
+                self.replace_node("restart", Room::restart);
             }
             Step::TransferChannel { channel, account } => {
                 self.as_server_operator(&format!("CS TRANSFER {channel} {account}"));
@@ -172,7 +180,6 @@ impl Clients {
                 self.room.advance_time(1000);
                 self.room.now.monotonic_ms += RESUME_WINDOW_MS;
                 self.room.now.unix_ms += RESUME_WINDOW_MS;
-                self.room.advance_time(2000);
             }
             Step::Restart => self.replace_node("restart", Room::restart),
             Step::FailOver => self.replace_node("fail over", Room::fail_over),
@@ -182,7 +189,7 @@ impl Clients {
             }
         }
         if needs_background_jobs(step) {
-            self.room.advance_time(BACKGROUND_JOBS_MS);
+            self.room.advance_time(REVOCATION_MS);
         }
     }
 
@@ -195,21 +202,39 @@ impl Clients {
             Action::Register => {
                 // A rejected attempt must not replace the password that the test remembers for an existing
                 // account.
-                let password =
-                    if nick == account { self.passwords[nick].clone() } else { self.new_password(nick) };
+                let password = if nick == account {
+                    self.secrets.password(nick)
+                } else {
+                    self.secrets.new_password(nick)
+                };
                 self.send(device, &format!("NS REGISTER {password}"));
             }
-            Action::Identify(name) => {
-                self.send(device, &format!("NS IDENTIFY {name} {}", self.passwords[name]));
+            Action::SignIn(sign_in) => self.sign_in(device, sign_in),
+            Action::SignOut(owner) => {
+                self.send(device, &format!("SIGNOUT {}", self.secrets.device_tokens[&owner]));
             }
-            Action::Authenticate(name) => self.authenticate(device, name),
+            Action::SignOutEverywhere => self.send(device, "SIGNOUT *"),
+            Action::AlwaysOn(is_on) => {
+                self.send(device, &format!("NS SET ALWAYS-ON {}", if is_on { "ON" } else { "OFF" }));
+            }
+            Action::SubscribeToPushes => {
+                self.send(device, &format!("WEBPUSH REGISTER {} {PUSH_KEYS}", push_endpoint(device)));
+            }
+            Action::Oper => self.send(device, &format!("OPER {account}")),
+            Action::OperWithPassword(name) => {
+                self.send(device, &format!("OPER {name} {}", self.secrets.password(name)));
+            }
+            Action::Deoper => self.send(device, &format!("MODE {nick} -o")),
             Action::ChangePassword => {
-                let password = self.new_password(account);
+                let password = self.secrets.new_password(account);
                 self.send(device, &format!("NS PASSWD {password}"));
             }
-            Action::RemoveCertificate => {
+            Action::AddCertificate | Action::RemoveCertificate => {
+                self.present_certificate(device, account);
                 self.send(device, "NS CERT ADD");
-                self.send(device, "NS CERT DEL");
+                if action == Action::RemoveCertificate {
+                    self.send(device, "NS CERT DEL");
+                }
             }
             Action::Drop | Action::DropEverything | Action::DropEverythingAndFailOver => {
                 let everything = if action == Action::Drop { "" } else { " EVERYTHING" };
@@ -257,7 +282,13 @@ impl Clients {
             Form::Topic => vec![format!("TOPIC {target} :message {message} @here")],
             Form::Line | Form::Generated => vec![text],
         };
+        let positions: Vec<_> =
+            self.room.worker.channels().iter().map(|shard| (shard.shard(), shard.position())).collect();
         lines.iter().for_each(|line| self.send(device, line));
+        for (shard, position) in positions {
+            let candidates = self.room.worker.read_push_batch(shard, position).candidates;
+            self.push_messages.extend(candidates.into_iter().map(|candidate| (message, candidate.message)));
+        }
         self.record_msgid(device, message);
     }
 
@@ -293,46 +324,6 @@ impl Clients {
         self.msgids.extend(msgid.map(|msgid| (message, msgid.into_owned())));
     }
 
-    fn open(&mut self, device: Device) {
-        let connection = self.room.connect_as(ClientInfo {
-            // Each device has its own address, so that no per-address limit applies and no rank is restored
-            // by address.
-            host: format!("device{}.example", device.0),
-            secure: true,
-            framing: Framing::Tcp,
-            certificate: Some(Fingerprint([1; 32])),
-            is_gateway: false,
-            must_resume: false,
-        });
-        self.all.entry(device).or_default().connection = Some(connection);
-        self.ask(device, &format!("CAP REQ :{CAPABILITIES}"));
-        self.ask(device, &format!("CAP REQ :{LATER_CAPABILITIES}"));
-    }
-
-    fn connect(&mut self, device: Device, nick: Name, account: Option<Name>) {
-        self.open(device);
-        self.send(device, &format!("NICK {nick}"));
-        self.ask(device, "USER user 0 * :User");
-        if let Some(account) = account {
-            self.authenticate(device, account);
-        }
-        self.send(device, "CAP END");
-    }
-
-    fn authenticate(&mut self, device: Device, account: Name) {
-        let plain = STANDARD.encode(format!("\0{account}\0{}", self.passwords[account]));
-        self.send(device, "AUTHENTICATE PLAIN");
-        self.send(device, &format!("AUTHENTICATE {plain}"));
-    }
-
-    /// Resumes the device's session without a msgid, so that the room replays all events that it still has.
-    pub(crate) fn resume(&mut self, device: Device) {
-        self.open(device);
-        self.send(device, &format!("RESUME {} *", self.all[&device].token));
-        self.send(device, "CAP END");
-        self.send(device, "PONG irc.test");
-    }
-
     pub(crate) fn disconnect(&mut self, device: Device) {
         self.receive(device);
         if let Some(connection) = self.client(device).connection.take() {
@@ -341,32 +332,12 @@ impl Clients {
         }
     }
 
-    fn as_server_operator(&mut self, line: &str) {
-        self.connect(OPERATOR_DEVICE, SERVER_OPERATOR, Some(SERVER_OPERATOR));
-        for line in [&format!("OPER {SERVER_OPERATOR}"), line, "QUIT"] {
-            self.send(OPERATOR_DEVICE, line);
-        }
-        self.all.remove(&OPERATOR_DEVICE);
-    }
-
-    fn manage(&mut self, account: Name) {
-        let password = self.new_password(account);
-        self.sent.push(format!("the administrators give {account} the password {password}"));
-        self.room.manage_account(account, Some(&password));
-    }
-
-    fn new_password(&mut self, account: Name) -> String {
-        self.passwords_made += 1;
-        let password = format!("password-{}", self.passwords_made);
-        self.passwords.insert(account, password.clone());
-        password
-    }
-
     fn replace_node(&mut self, what: &str, how: fn(&mut Room)) {
         self.sent.push(what.into());
         self.receive_all();
         self.all.values_mut().for_each(|client| client.connection = None);
         how(&mut self.room);
+        self.load_secret();
     }
 
     /// Sends `line`, records it for the failure report, and adds the reply to the client's inbox.
@@ -401,7 +372,10 @@ impl Clients {
         let text = String::from_utf8(self.room.output(connection)).expect("the server writes UTF-8");
         let lines: Vec<Received> = text.lines().map(|line| Received(line.to_owned())).collect();
         if let Some(token) = lines.iter().find_map(|line| line.params_after("RESUME", &["TOKEN"])) {
-            self.client(device).token = token.concat();
+            self.secrets.resume_tokens.insert(device, token.concat());
+        }
+        if let Some(token) = lines.iter().find_map(|line| line.params_after("SIGNIN", &["TOKEN"])) {
+            self.secrets.device_tokens.insert(device, token.concat());
         }
         lines.iter().for_each(|line| self.client(device).track_notification_levels(line));
         if self.room.closed.remove(&connection).is_some() {
@@ -416,16 +390,19 @@ impl Clients {
     }
 }
 
+pub(crate) fn push_endpoint(device: Device) -> String {
+    format!("https://push.invalid/{}", device.0)
+}
+
 fn needs_background_jobs(step: Step) -> bool {
-    use Action::{ChangePassword, Drop, DropEverything, DropEverythingAndFailOver, RemoveCertificate};
+    use Action::{Join, Nick, Part, Prefer, Quit, Redact, Say, SetDisplayName};
     match step {
-        Step::By(_, action) => {
-            matches!(
-                action,
-                ChangePassword | RemoveCertificate | Drop | DropEverything | DropEverythingAndFailOver
-            )
-        }
-        _ => matches!(step, Step::ResetPassword(_) | Step::DropAccount(_)),
+        Step::By(_, action) => !matches!(
+            action,
+            Join(..) | Nick(_) | Part(_) | Prefer(..) | Quit | Redact(..) | Say(_) | SetDisplayName(_)
+        ),
+        Step::Connect { .. } => step.presents_claims(),
+        _ => !matches!(step, Step::Resume(_) | Step::PostByHook(_)),
     }
 }
 
@@ -443,6 +420,8 @@ fn moderation_line(channel: Name, moderation: Moderation) -> String {
         Moderation::Access(account, None) => format!("CS ACCESS {channel} DEL {account}"),
         Moderation::Invite(nick) => format!("INVITE {nick} {channel}"),
         Moderation::Kick(nick) => format!("KICK {channel} {nick}"),
+        Moderation::Op(nick, is_set) => mode(is_set, &format!("o {nick}")),
+        Moderation::Secret(is_set) => mode(is_set, "s"),
         Moderation::InviteOnly(is_set) => mode(is_set, "i"),
         Moderation::AccountsOnly(is_set) => mode(is_set, "R"),
         Moderation::OnlyAccountsSpeak(is_set) => mode(is_set, "M"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{
+use crate::rights::{
     clients::{Received, contains_line},
     model::MessageNumber,
     run::{Run, Violation, require},
@@ -59,7 +59,14 @@ impl Run {
         Ok(())
     }
 
-    fn readers(&self) -> Vec<Device> {
+    /// Checks every way in which the client can read the messages of the channel `name`, but without paging.
+    pub(crate) fn read_channel(&mut self, device: Device, name: Name) -> Result<(), Violation> {
+        self.list_archives(device)?;
+        self.read(device, name, &[])?;
+        self.search(device, "text=message", &self.model.searchable(device))
+    }
+
+    pub(crate) fn readers(&self) -> Vec<Device> {
         self.model.devices(|session| session.is_connected && !self.model.awaits_upgrade)
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
+use crate::rights::{
     clients::{contains_line, quote},
     run::{Run, Violation, require},
     steps::{CHANNELS, Device, NICKS, Name, Step, is_channel},
@@ -23,7 +23,9 @@ impl Run {
         let actor = step.actor().filter(|device| connected.contains(device));
         let channel =
             step.target().filter(|name| is_channel(name)).unwrap_or(CHANNELS[turn % CHANNELS.len()]);
-        self.check_channel_info(actor.unwrap_or(connected[turn % connected.len()]), channel)
+        let device = actor.unwrap_or(connected[turn % connected.len()]);
+        self.check_names(device, channel)?;
+        self.check_channel_info(device, channel)
     }
 
     fn check_notification_levels(&self, device: Device) -> Result<(), Violation> {

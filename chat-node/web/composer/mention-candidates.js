@@ -6,7 +6,7 @@ import { isBroadcastRestricted, offlineMembers } from '../channels/channel-info.
 import { fold } from '../irc.js';
 import { isHook } from '../messages/authors.js';
 import { isMessage } from '../messages/shown-items.js';
-import { isNamed } from '../people/matching.js';
+import { accountNote, isNamed } from '../people/matching.js';
 
 /** @import { Buffer, State } from '../types.js' */
 /** @typedef {{ name: string, displayName?: string, note: string, isBroadcast?: boolean }} Candidate */
@@ -56,7 +56,8 @@ export function mentionOptions(candidates, typed) {
 /**
  * Returns whom the user can mention in the open conversation: recent authors first, then the other users who
  * are present, offline members, and finally `@here` and `@channel`. For an on-demand channel, the members
- * are those that the server has recently listed.
+ * are those that the server has recently listed. A display name is offered only with its account, because any user can
+ * take any free nick.
  * @param {State} state
  * @returns {Candidate[]}
  */
@@ -70,15 +71,22 @@ export function mentionCandidates(state) {
     const displayName = memberDisplayName(state, buffer, name) || authors.get(fold(name))?.displayName;
     return { name, displayName, note };
   };
-  const nicks = others.map(({ nick }) => nick).filter((nick) => !authors.has(fold(nick)));
+  const nickCandidate = (/** @type {{ nick: string, account: string }} */ { nick, account }) => {
+    const note = accountNote({ name: nick, account });
+    return note === '' ? candidate(nick) : { name: nick, note };
+  };
+  const present = [...authors.values(), ...others.filter(({ nick }) => !authors.has(fold(nick)))];
   const offline = offlineMembers(buffer).filter((name) => !authors.has(fold(name)));
-  const renamed = others.flatMap(({ nick, account }) =>
-    account && !buffer.members.has(fold(account)) ? [candidate(account, `online as ${nick}`)] : [],
-  );
+  /** @type {Map<string, Candidate>} The accounts that are present only under other nicks. */
+  const renamed = new Map();
+  for (const { nick, account } of present) {
+    const key = fold(account);
+    if (account === '' || buffer.members.has(key) || authors.has(key) || renamed.has(key)) continue;
+    renamed.set(key, { ...candidate(nick), name: account, note: `online as ${nick}` });
+  }
   return [
-    ...[...authors.values()].map(({ nick }) => candidate(nick)),
-    ...nicks.map((nick) => candidate(nick)),
-    ...renamed,
+    ...present.map(nickCandidate),
+    ...renamed.values(),
     ...offline.map((name) => candidate(name, 'offline')),
     ...(isBroadcastRestricted(state) ? [] : BROADCASTS),
   ];
@@ -91,7 +99,7 @@ export function mentionCandidates(state) {
  * @param {string} ownNick
  */
 function recentAuthors({ items, members, onDemand }, ownNick) {
-  /** @type {Map<string, { nick: string, displayName?: string }>} */
+  /** @type {Map<string, { nick: string, account: string, displayName?: string }>} */
   const authors = new Map();
   for (let index = items.length - 1; index >= 0 && authors.size < MAX_RECENT_AUTHORS; index -= 1) {
     const item = items[index];
@@ -100,8 +108,9 @@ function recentAuthors({ items, members, onDemand }, ownNick) {
     const mayBeMember = onDemand && isMessage(item) && !self && !ignored && !isHook(from);
     const nick = members.get(key)?.nick ?? (mayBeMember ? from : '');
     // A listed member may have taken the nick of an earlier author.
+    const account = members.get(key)?.account ?? item.account ?? '';
     const displayName = members.has(key) ? '' : item.displayName;
-    if (nick !== '' && key !== fold(ownNick) && !authors.has(key)) authors.set(key, { nick, displayName });
+    if (nick !== '' && key !== fold(ownNick) && !authors.has(key)) authors.set(key, { nick, account, displayName });
   }
   return authors;
 }

@@ -12,6 +12,9 @@ import { mentionReferences } from './typed-names.js';
 /** @import { Person } from './matching.js' */
 /** @import { PeopleResolver } from './resolver.js' */
 
+/** Maximum number of hints for one message. Each needs up to three requests. */
+const MAX_HINTS = 10;
+
 export class Invitations {
   #session;
   #resolver;
@@ -55,12 +58,13 @@ export class Invitations {
     if (buffer?.kind !== 'channel' || !buffer.joined || buffer.isAuditorium) return;
     const isListed = (/** @type {string} */ name) => memberNames(buffer).some((member) => fold(member) === fold(name));
     const names = mentionReferences(text).map(({ readings }) => fold(readings[0].name));
-    for (const name of new Set(names.filter((each) => isNick(each) && !isListed(each)))) {
+    const unlisted = new Set(names.filter((name) => isNick(name) && !isListed(name)));
+    for (const name of [...unlisted].slice(0, MAX_HINTS)) {
       await this.#resolver.lookUp(name);
       const person = this.#resolver.candidates(name).find((candidate) => isNamed(candidate, name));
       if (!person || isListed(person.account) || (await this.#mayBeMember(person, buffer.name))) continue;
       const label = nameLabel(person.name, person.displayName);
-      const hint = `${label} is not listed in ${buffer.name}, and only members are notified. To invite them, type /invite @${person.name}`;
+      const hint = `${label} does not seem to be in ${buffer.name}. Only members are notified. To invite them, type /invite @${person.name}`;
       dispatch({ type: 'note', key, kind: 'info', text: hint, now: now() });
     }
   }

@@ -6,7 +6,7 @@ import { byId, dialogById, fieldById, onSubmit, setStatus } from '../elements.js
 import { fold } from '../irc.js';
 import { DebouncedLookup } from './debounced-lookup.js';
 import { addArrowNavigation, personItem } from './person-list.js';
-import { splitNames } from './typed-names.js';
+import { endsWithSeparator, splitNames } from './typed-names.js';
 
 /** @import { State } from '../types.js' */
 /** @import { Invitations } from './invitations.js' */
@@ -50,7 +50,7 @@ export class InviteDialog {
   #lastEntry() {
     const { value } = this.#field;
     const last = splitNames(value).at(-1);
-    return last && !value.trimEnd().endsWith(',') ? last : { name: '', start: value.length };
+    return last && !endsWithSeparator(value) ? last : { name: '', start: value.length };
   }
 
   #suggest() {

@@ -84,8 +84,9 @@ export function rankMatches(people, typed) {
 }
 
 /**
- * Returns the person whom `typed` identifies without a choice. An account's name in its own spelling always does. A nick,
- * or a spelling such as `Anna` for `anna`, does unless it is also a word of another candidate's display name.
+ * Returns the person whom `typed` identifies without a choice, or undefined. The exact name of an account always
+ * identifies it. A nick, or `Anna` for the account `anna`, needs a choice if it is also a word of another candidate's
+ * display name.
  * @param {Person[]} candidates
  * @param {string} typed
  */
@@ -93,6 +94,26 @@ export function certainMatch(candidates, typed) {
   const named = candidates.find((person) => isNamed(person, typed));
   const isContested = candidates.some((person) => person !== named && hasWords(person, displayNameWords(typed)));
   return named?.account === typed || !isContested ? named : undefined;
+}
+
+/**
+ * Like `certainMatch`, but stricter about nicks, because an invitation gives access and any user can take any free nick.
+ * A nick that is not an account's name needs a choice, unless its owner is a guest and the only candidate.
+ * @param {Person[]} candidates
+ * @param {string} typed
+ */
+export function certainInvitee(candidates, typed) {
+  const person = certainMatch(candidates, typed);
+  if (!person || isNamed(person, person.account)) return person;
+  return person.account === '' && candidates.length === 1 ? person : undefined;
+}
+
+/**
+ * Returns a note such as `account eve` for a user whose nick is not the name of their account, or else an empty string.
+ * @param {{ name: string, account: string }} person
+ */
+export function accountNote({ name, account }) {
+  return account === '' || isNamed({ name }, account) ? '' : `account ${account}`;
 }
 
 /**

@@ -6,7 +6,7 @@ import { memberNames } from '../channels/channel-info.js';
 import { NOT_ANSWERED } from '../error-texts.js';
 import { fold } from '../irc.js';
 import { NOTHING_FOUND, lookUpPeople } from './lookup.js';
-import { certainMatch, hasWords, isNamed, isNick, knownAuthors, knownPeople, rankMatches } from './matching.js';
+import { certainInvitee, certainMatch, hasWords, isNamed, isNick, knownAuthors, knownPeople, rankMatches } from './matching.js';
 import { readingFor, splitNames } from './typed-names.js';
 
 /** @import { Session } from '../types.js' */
@@ -21,10 +21,13 @@ import { readingFor, splitNames } from './typed-names.js';
 
 /** Maximum number of names in a list. The rate limit lets the page look up and invite this many in about 20 seconds. */
 const MAX_LISTED_NAMES = 50;
+/** Maximum number of lookups for one message. Its other names are compared only with the people whom the page knows. */
+const MAX_LOOKUPS_PER_TEXT = 20;
 const MAX_CACHED_LOOKUPS = 200;
 const CACHE_LIFETIME_MS = 30_000;
 /** How long a message or a command waits for the server. After that, only the people whom the page knows are offered. */
 const LOOKUP_TIMEOUT_MS = 3_000;
+/** Matches two words that look like a first name and a surname. */
 const CAPITALIZED_WORDS = /^\p{Lu}\S* \p{Lu}\p{Ll}/u;
 
 export class PeopleResolver {
@@ -120,20 +123,20 @@ export class PeopleResolver {
    * @param {Reference[]} references
    */
   prefetch(references) {
-    return Promise.all(references.flatMap((reference) => this.#queries(reference)).map((typed) => this.lookUp(typed)));
+    return Promise.all(this.#queries(references).map((typed) => this.lookUp(typed)));
   }
 
   /**
-   * Returns whether `text` is already known to need no `resolveText`.
+   * Returns whether `text` can be used as it is, without waiting for `resolveText`.
    * @param {string} text
    * @param {Reference[]} references
    */
   isResolved(text, references) {
+    if (!this.#queries(references).every((typed) => this.isLookedUp(typed))) return false;
     return references.every((reference) => {
       const [first] = reference.readings;
-      const isLookedUp = this.#queries(reference).every((typed) => this.isLookedUp(typed));
-      const isBare = text.slice(reference.start, first.end) === first.name;
-      return isLookedUp && isBare && !this.#question(reference);
+      const isTidy = text.slice(reference.start, first.end) === first.name;
+      return isTidy && !this.#question(reference);
     });
   }
 
@@ -182,7 +185,7 @@ export class PeopleResolver {
     // An older server cannot say whether an account exists.
     const mayKeep = !named && found.coverage === 'none' && isNick(typed);
     const asTyped = mayKeep && (hasAtSign || candidates.length === 0) ? unverified(typed) : undefined;
-    return { typed, candidates, mayKeep, certain: asTyped ?? (hasAtSign ? named : certainMatch(candidates, typed)) };
+    return { typed, candidates, mayKeep, certain: asTyped ?? (hasAtSign ? named : certainInvitee(candidates, typed)) };
   }
 
   /**
@@ -209,15 +212,17 @@ export class PeopleResolver {
   }
 
   /**
-   * Returns the texts to look up. The second word is needed if more people share the first than the server lists.
-   * @param {Reference} reference
+   * Returns the texts to look up: the first word of each name, and its first two words. The first word alone may match
+   * more people than the server lists.
+   * @param {Reference[]} references
    */
-  #queries(reference) {
-    return reference.readings.slice(this.#mentionsMember(reference) ? 1 : 0, 2).map(({ name }) => name);
+  #queries(references) {
+    const readings = references.flatMap((reference) => reference.readings.slice(this.#mentionsMember(reference) ? 1 : 0, 2));
+    return [...new Set(readings.map(({ name }) => name))].slice(0, MAX_LOOKUPS_PER_TEXT);
   }
 
   /**
-   * Returns what the user has to decide about a reference, or null if it has no display name.
+   * Returns what the user has to decide about a reference, or null if the text can stay as it is.
    * @param {Reference} reference
    * @returns {Question | null}
    */
@@ -233,17 +238,20 @@ export class PeopleResolver {
     matches.sort((a, b) => b.end - a.end);
     const named = people.find((person) => isNamed(person, first.name));
     // “Anna Lang” may not mean the account anna, even if no candidate has that name: her account may be locked.
-    const mayBeFullName = named !== undefined && named.name !== first.name && CAPITALIZED_WORDS.test(second.name);
+    // Without the server's response, that account may exist although the page does not know it.
+    const isUnanswered = (this.#cached(first.name)?.found ?? NOTHING_FOUND).coverage === 'none';
+    const mayReachOtherUser = named ? named.name !== first.name : isUnanswered && isNick(first.name);
+    const mayBeFullName = mayReachOtherUser && CAPITALIZED_WORDS.test(second.name);
     const isOneWord = !mayBeFullName && matches.every(({ end }) => end === first.end);
     if (isOneWord && (this.#mentionsMember(reference) || certainMatch(people, first.name))) return null;
-    const whole = matches.map(({ person }) => person);
-    whole.sort((a, b) => Number(b.account === first.name) - Number(a.account === first.name));
+    const wordMatches = matches.map(({ person }) => person);
+    wordMatches.sort((a, b) => Number(b.account === first.name) - Number(a.account === first.name));
     // A command or a filter needs a person, so the start of a display name is enough.
-    const candidates = whole.length > 0 || kind === 'mention' ? whole : people.filter(({ displayName }) => displayName !== '');
+    const candidates = wordMatches.length > 0 || kind === 'mention' ? wordMatches : people.filter(({ displayName }) => displayName !== '');
     const mayKeep = kind === 'mention' || (!named && isNick(first.name));
     const longest = matches[0] ?? first;
     const typed = mayBeFullName && longest.end === first.end ? second.name : longest.name;
-    return candidates.length > 0 ? { typed, candidates, mayKeep } : null;
+    return candidates.length > 0 || mayBeFullName ? { typed, candidates, mayKeep } : null;
   }
 }
 

@@ -5,6 +5,7 @@ import { peerDisplayName } from '../accounts/profiles.js';
 import { SERVER } from '../conversations.js';
 import { fold, isChannel } from '../irc.js';
 import { conversationOrder } from '../state.js';
+import { accountNote } from './matching.js';
 
 /** @import { Buffer, State } from '../types.js' */
 /** @import { Person } from './matching.js' */
@@ -32,7 +33,7 @@ export function switcherChoices(state, query, people) {
   if (query === '') return open.sort((a, b) => urgency(b.buffer) - urgency(a.buffer)).slice(0, MAX_CHOICES);
   const others = people
     .filter(({ name }) => name !== state.nick && name !== state.account && !state.buffers.has(fold(name)))
-    .map((person) => ({ ...person, person, note: person.account === '' ? 'guest' : 'direct message' }));
+    .map((person) => ({ ...person, person, note: person.account === '' ? 'guest' : accountNote(person) || 'direct message' }));
   /** @type {SwitcherChoice[]} */
   const matches = [...open, ...others].filter((choice) => rank(choice, query) >= 0);
   matches.sort((a, b) => rank(a, query) - rank(b, query));

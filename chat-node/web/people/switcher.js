@@ -57,10 +57,14 @@ export class Switcher {
     return text.startsWith('#') ? text : tidyName(text);
   }
 
+  /** Whether the server can add no more choices. */
+  get #isComplete() {
+    return this.#query.startsWith('#') || this.#chat.people.isLookedUp(this.#query);
+  }
+
   get #selectedIndex() {
     const index = this.#choices.findIndex(({ name }) => name === this.#selectedName);
-    const isComplete = this.#query.startsWith('#') || this.#chat.people.isLookedUp(this.#query);
-    return index >= 0 ? index : defaultOption(this.#choices, this.#query, { isComplete });
+    return index >= 0 ? index : defaultOption(this.#choices, this.#query, { isComplete: this.#isComplete });
   }
 
   #update() {
@@ -84,7 +88,8 @@ export class Switcher {
         note ? h('span', { class: 'option-note' }, note) : null,
       );
     });
-    if (options.length === 0) options.push(h('li', { class: 'hint' }, 'Nothing found. To join a channel, start with #.'));
+    const hint = this.#isComplete ? 'Nothing found. To join a channel, start with #.' : 'Searching…';
+    if (options.length === 0) options.push(h('li', { class: 'hint' }, hint));
     byId('switcher-options').replaceChildren(...options);
     if (selectedIndex >= 0) this.#field.setAttribute('aria-activedescendant', `option-${selectedIndex}`);
     else this.#field.removeAttribute('aria-activedescendant');

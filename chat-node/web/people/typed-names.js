@@ -15,9 +15,11 @@ import { hasWords, isNamed } from './matching.js';
  * @typedef {{ kind: 'mention' | 'target' | 'author', start: number, readings: Reading[] }} Reference
  */
 
-/** Limits the requests that one message causes. */
-const MAX_MENTIONS = 10;
-const LIST_ENTRY = /\s*@?"([^"]*)"?|[^,;，、；،؛\n]+/g;
+/** Maximum number of mentions that are checked in one message. Each check scans all people whom the page knows. */
+const MAX_MENTIONS = 100;
+/** The commas and semicolons of several scripts. */
+const LIST_SEPARATORS = ',;，、；،؛';
+const LIST_ENTRY = new RegExp(String.raw`\s*@?"([^"]*)"?|[^${LIST_SEPARATORS}\n]+`, 'g');
 const CODE_OR_URL = /```[^]*?(?:```|$)|`[^`\n]*`|:\/\/[!-~]*/g;
 const MENTION_SIGN = /(?<![\p{Script=Latin}\d])[@＠](?!(?:here|channel)(?![\w-]))/giu;
 const COMMAND_WITH_PERSON = /^\s*\/(?:msg|notice|query|q|whois|w|ignore|unignore|mute|unmute|kick(?: +#\S+)?) +/i;
@@ -41,6 +43,14 @@ export function splitNames(text) {
     return words.map(({ 0: word, index }) => ({ name: tidyName(word), hasAtSign: true, start: start + index }));
   });
   return names.filter(({ name }) => name !== '');
+}
+
+/**
+ * Returns whether the last name of a list is finished.
+ * @param {string} text
+ */
+export function endsWithSeparator(text) {
+  return [...LIST_SEPARATORS].some((separator) => text.trimEnd().endsWith(separator));
 }
 
 /**
@@ -81,8 +91,8 @@ export function authorReferences(query) {
 }
 
 /**
- * Returns the reference that starts at an offset. The list is empty if there is no name, but for example a channel or
- * a mask.
+ * Returns the reference that starts at an offset, as a list with at most one element. The list is empty if the text
+ * there is not a name, such as a channel or a mask.
  * @param {Reference['kind']} kind
  * @param {string} text
  * @param {number} start

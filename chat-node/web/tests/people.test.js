@@ -6,6 +6,7 @@ import { setImmediate } from 'node:timers/promises';
 
 import { matchesName } from '../accounts/display-names.js';
 import { haveProfilesChanged } from '../accounts/profiles.js';
+import { mentionCandidates, mentionOptions } from '../composer/mention-candidates.js';
 import { NameCheck } from '../composer/name-check.js';
 import { formatLine, parseLine } from '../irc.js';
 import { defaultOption } from '../people/matching.js';
@@ -20,6 +21,8 @@ const ACCOUNTS = { anna: 'Anna Berg', aschmidt: 'Anna Schmidt', bob: '', wang: '
 class Office extends FakeChannel {
   /** The names of the candidates of each question. */
   questions = [];
+  /** @type {Record<string, string>} The accounts of users who are online under another nick, with `*` for a guest. */
+  nicks = {};
   isOlderServer = false;
   field = { value: '' };
   #names = new NameCheck(this.chat, this.field, (text) => (this.field.value = text));
@@ -65,7 +68,8 @@ class Office extends FakeChannel {
     }
     if (command !== 'PEOPLE') return [];
     if (this.isOlderServer) return ['421 ann PEOPLE :Unknown command'];
-    return [...matches.map(([account, name]) => `PERSON ${account} ${account} :${name}`), 'PEOPLEEND complete'];
+    const exact = params[0] in this.nicks ? [`PERSON ${params[0]} ${this.nicks[params[0]]} :`] : [];
+    return [...exact, ...matches.map(([account, name]) => `PERSON ${account} ${account} :${name}`), 'PEOPLEEND complete'];
   }
 }
 
@@ -97,6 +101,14 @@ test('an imitation of an account, a name or a list does not win', async () => {
   assert.deepEqual(await page.enter('/invite aschmidt, zm, wang').serve(), ['INVITE aschmidt #c', 'INVITE zm #c', 'INVITE wang #c']);
   for (const text of ['/invite Anna Schmidt', '/invite Anna', '/msg bob thanks']) assert.deepEqual(await page.enter(text).serve(), []);
   assert.deepEqual(page.questions, [['a2', 'aschmidt'], ['anna', 'a2', 'aschmidt'], ['bob', 'a4']]);
+});
+
+test('a nick that is not an account is invited without a choice only if it is a guest’s and matches nobody else', async () => {
+  const page = new Office({ cl: 'Christopher Lang' });
+  page.nicks = { chris: '*', visitor: '*', b_miller: 'eve' };
+  assert.deepEqual(await page.enter('/invite visitor').serve(), ['INVITE visitor #c']);
+  for (const nick of ['chris', 'b_miller']) assert.deepEqual(await page.enter(`/invite ${nick}`).serve(), [], nick);
+  assert.deepEqual(page.questions, [['chris', 'cl'], ['b_miller']]);
 });
 
 test('the comma in a picked name does not invite a second person', async () => {
@@ -137,6 +149,31 @@ test('a full name that the server does not list, such as that of a locked accoun
   for (const text of ['/msg Bob Miller a secret', '@Anna Lang hi']) assert.deepEqual(await new Office().enter(text).serve(), [], text);
 });
 
+test('a full name needs a choice if the server cannot be asked', async () => {
+  const page = new Office();
+  page.server.socket.drop();
+  const asked = [];
+  page.pickPerson = ({ typed }) => asked.push(typed) && 'cancel';
+  page.enter('/msg Kim Miller a secret');
+  await setImmediate();
+  assert.deepEqual([asked, page.field.value], [['Kim Miller'], '/msg Kim Miller a secret']);
+});
+
+test('a full name needs a choice after many other mentions', async () => {
+  const others = '@bob, '.repeat(12);
+  assert.deepEqual(await new Office().enter(`${others}@Anna Schmidt`).serve(), []);
+});
+
+test('the suggestions for a mention list a display name once, with the account instead of a nick', () => {
+  const page = new Office();
+  for (const [nick, account] of [['as_laptop', 'aschmidt'], ['as_phone', 'aschmidt'], ['a_schmidt', 'mallory']]) {
+    page.deliver(String.raw`@account=${account};chatroom.dev/display-name=Anna\sSchmidt :${nick}!u@h JOIN #c ${account} :Anna Schmidt`);
+  }
+  const options = (typed) => mentionOptions(mentionCandidates(page.chat.state), typed).map(({ name, note }) => `${name}: ${note}`);
+  assert.deepEqual(options('Anna Sch').sort(), ['aschmidt: online as as_laptop', 'mallory: online as a_schmidt']);
+  assert.deepEqual(options('a_s'), ['a_schmidt: account mallory']);
+});
+
 test('a display name that could be an account is not the default, even as the only option', () => {
   assert.equal(defaultOption([{ name: 'eve', displayName: 'aschmidt' }], 'aschmidt'), -1);
   assert.equal(defaultOption([{ name: 'wang', displayName: '王伟' }], '王伟'), 0);
@@ -164,7 +201,7 @@ test('mentioning a non-member adds a hint', async () => {
   const page = new Office();
   await page.enter('@anna @zm @Override').serve();
   const hints = page.texts('#c').filter((text) => text.includes('/invite'));
-  assert.deepEqual(hints, ['Zoë Müller (zm) is not listed in #c, and only members are notified. To invite them, type /invite @zm']);
+  assert.deepEqual(hints, ['Zoë Müller (zm) does not seem to be in #c. Only members are notified. To invite them, type /invite @zm']);
 });
 
 test('the author of a search can be a display name', async () => {
@@ -190,6 +227,11 @@ test('the switcher puts an account before an open conversation that imitates it,
   };
   assert.deepEqual(await offered('aschm'), ['aschmidt', 'eve', 0]);
   assert.deepEqual(await offered('Anna Schmidt'), ['a2', 'aschmidt', -1]);
+});
+
+test('the switcher shows the account behind a nick', () => {
+  const people = [{ name: 'Anna_Schmidt', account: 'mallory', displayName: 'Anna Schmidt' }];
+  assert.equal(switcherChoices(new Office().chat.state, 'anna', people)[0].note, 'account mallory');
 });
 
 test('only the profile of a shown account redraws a list', () => {

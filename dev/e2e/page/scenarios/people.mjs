@@ -108,7 +108,7 @@ async function mention(world, ada) {
   await pickPerson(ada, 'aschmidt');
   await pickPerson(ada, 'zm');
   await ada.sees('@aschmidt please ask @zm today');
-  await ada.isTold('Zoë Müller (zm) is not listed in #team');
+  await ada.isTold('Zoë Müller (zm) does not seem to be in #team');
   await hasFocus(ada, '#say');
   await review(world, ada, 'non-member');
 }

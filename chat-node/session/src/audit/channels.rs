@@ -15,7 +15,7 @@ use crate::{
     audit::{
         AuditAction, AuditEvent, Draft, Proposer,
         names::{numbered_account_name, user_name},
-        privileges::action_needs_server_operator,
+        privileges::{action_needs_server_operator, has_rights_from_server_operator},
     },
     lines::{format_mode_changes, msgid, rank_name},
     room::RoomView,
@@ -56,8 +56,9 @@ fn describe_user_action<'a>(
     let user = proposer.user?;
     let event_in = |channel: ChannelId, audited| {
         let channel = room.replicas.channel_by_id(channel)?;
-        let is_privileged =
-            proposer.operator.is_some() && action_needs_server_operator(room, user, channel, action);
+        let has_privileges =
+            proposer.operator.is_some() || has_rights_from_server_operator(room, user, channel);
+        let is_privileged = has_privileges && action_needs_server_operator(room, user, channel, action);
         let event = if is_privileged { proposer.privileged_event(audited) } else { proposer.event(audited) };
         Some(event.in_channel(&channel.name))
     };
@@ -163,10 +164,9 @@ fn describe_server_action(
         }
         ServerAction::PartAccount { name, account } => {
             let channel = room.replicas.find_channel(name).filter(|channel| is_private(channel))?;
-            Some(Draft::Always(AuditEvent {
-                target: numbered_account_name(room, account),
-                ..event_in(channel.id, AuditAction::Part)?
-            }))
+            // The account's list can refer to an earlier channel with the same name.
+            let is_member = room.replicas.shard(channel.id.shard).is_account_of_channel(channel.id, account);
+            event_in(channel.id, AuditAction::Part).filter(|_| is_member).map(Draft::Always)
         }
         // The deletion of an account is logged for the directory shard.
         ServerAction::RemoveAccount { .. }

@@ -8,7 +8,7 @@ use chat_state::{
 use crate::{
     audit::{
         Actor, AuditAction, AuditEvent, Draft, Proposer,
-        names::{account_name, denial_name, known_account, user_name},
+        names::{UNKNOWN_OPERATOR, account_name, denial_name, known_account, user_name},
     },
     room::RoomView,
 };
@@ -107,7 +107,7 @@ fn describe_user_action(room: &RoomView, action: UserAction<'_>, proposer: &Prop
             .event_as(AuditAction::SignIn, Some(sign_in.account.to_owned()))
             .with_detail(proposer.sign_in_method.name()),
         UserAction::BecomeServerOperator { account } => AuditEvent {
-            operator: Some(account.unwrap_or("*").to_owned()),
+            operator: Some(account.unwrap_or(UNKNOWN_OPERATOR).to_owned()),
             ..proposer.event(AuditAction::GrantOperator)
         },
         UserAction::ResignServerOperator => AuditEvent {

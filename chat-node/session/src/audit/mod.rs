@@ -26,7 +26,7 @@ use chat_state::{
 };
 
 pub(crate) use self::event::{Actor, AuditAction, AuditEvent};
-use self::names::{SignInMethod, refusal_name};
+use self::names::{SignInMethod, UNKNOWN_OPERATOR, refusal_name};
 use crate::room::RoomView;
 
 /// Maximum number of events that wait for the I/O layer, which takes them in every iteration of its event loop.
@@ -43,7 +43,7 @@ pub(crate) struct AuditLog {
     proposers: BTreeMap<RequestKey, Proposer>,
 }
 
-/// The client that has made a proposal, as it was at that time.
+/// A client's identity and status at the time of its request.
 pub(crate) struct Proposer {
     pub(crate) actor: Actor,
     pub(crate) user: Option<UserId>,
@@ -199,7 +199,8 @@ impl Proposer {
 
     /// Returns the event of an action that needs server operator status.
     pub(crate) fn privileged_event(&self, action: AuditAction) -> AuditEvent {
-        AuditEvent { operator: self.operator.clone(), ..self.event(action) }
+        let operator = self.operator.as_deref().unwrap_or(UNKNOWN_OPERATOR);
+        AuditEvent { operator: Some(operator.to_owned()), ..self.event(action) }
     }
 
     /// Returns the event of an action that authenticates the client as `account`.

@@ -12,6 +12,8 @@ use crate::{close::CloseReason, room::RoomView};
 pub(crate) const NOT_PERMITTED: &str = "not-permitted";
 /// The reason for a failure that has no more specific name.
 pub(crate) const REJECTED: &str = "rejected";
+/// The value of the `operator` field if the status has ended, or the feature level does not record its account.
+pub(super) const UNKNOWN_OPERATOR: &str = "*";
 
 /// The kind of credentials that a client presents.
 #[derive(Clone, Copy, Default)]
@@ -41,7 +43,7 @@ impl SignInMethod {
 pub(crate) fn known_account(room: &RoomView, typed: &str) -> Option<String> {
     let directory = room.replicas.directory();
     let existing = directory.account(typed).map(|account| account.name.to_string());
-    existing.or_else(|| directory.is_suspended(typed).then(|| typed.to_owned()))
+    existing.or_else(|| directory.is_suspended(typed).then(|| typed.to_ascii_lowercase()))
 }
 
 pub(crate) fn account_name(room: &RoomView, user: UserId) -> Option<String> {
@@ -69,10 +71,9 @@ pub(crate) fn known_user(room: &RoomView, typed: &str) -> Option<String> {
 }
 
 /// Returns the account that grants a user's server operator status, or `None` if the user is not a server operator.
-/// Returns `*` if the feature level does not record the account.
 pub(crate) fn operator_name(room: &RoomView, user: UserId) -> Option<String> {
     room.is_server_operator(user)
-        .then(|| room.replicas.directory().operator_account(user).unwrap_or("*").to_owned())
+        .then(|| room.replicas.directory().operator_account(user).unwrap_or(UNKNOWN_OPERATOR).to_owned())
 }
 
 /// Returns the reason to log for a refused proposal, or `None` if the proposal was merely redundant.
@@ -113,9 +114,8 @@ pub(crate) fn denial_name(reason: &CloseReason) -> &'static str {
         CloseReason::AccountRequired | CloseReason::PasswordRequired | CloseReason::GuestAccessEnded => {
             "account-required"
         }
-        CloseReason::ClaimsNotAllowed | CloseReason::ProviderRequired | CloseReason::SignInExpired => {
-            "claims-not-allowed"
-        }
+        CloseReason::ClaimsNotAllowed | CloseReason::ProviderRequired => "claims-not-allowed",
+        CloseReason::SignInExpired => "sign-in-expired",
         _ => REJECTED,
     }
 }

@@ -38,6 +38,14 @@ impl ChannelData {
     }
 }
 
+/// Returns whether the membership or rank of `user` comes from server operator status. Both outlast the status until
+/// their revocation is committed.
+pub(crate) fn has_rights_from_server_operator(room: &RoomView, user: UserId, channel: &Channel) -> bool {
+    let shard = room.replicas.shard(channel.id.shard);
+    shard.is_admitted_as_server_operator(channel.id, user)
+        || shard.rank_without_server_operator(channel, user) < channel.rank(user)
+}
+
 /// Returns whether the server operator `user` can read `data`, and could not read it without that status.
 pub(crate) fn read_needs_server_operator(
     room: &RoomView,
@@ -47,23 +55,27 @@ pub(crate) fn read_needs_server_operator(
 ) -> bool {
     let shard = room.replicas.shard(channel.id.shard);
     let has_bypassed_admission = shard.is_admitted_as_server_operator(channel.id, user);
+    let is_archived = shard.is_archived(channel.id);
     let is_secret = channel.has(ChannelFlag::Secret);
     let is_hidden = is_secret && (has_bypassed_admission || channel.member(user).is_none());
+    let own_rank = shard.rank_without_server_operator(channel, user);
+    let is_moderator = own_rank >= Some(MemberRank::HalfOperator);
     match data {
-        ChannelData::Exceptions => {
-            shard.rank_without_server_operator(channel, user) < Some(MemberRank::HalfOperator)
-        }
+        ChannelData::Exceptions => !is_moderator,
         ChannelData::AccessList => {
-            let is_editor = room.has_account_ranks(channel.id.shard)
-                && shard.rank_without_server_operator(channel, user) >= Some(MemberRank::Operator);
+            let is_editor =
+                room.has_account_ranks(channel.id.shard) && own_rank >= Some(MemberRank::Operator);
             !is_editor && room.rank_of_account(user, &ChannelRef::new(channel)).is_none()
         }
-        ChannelData::Members => is_secret && has_bypassed_admission,
-        _ if shard.is_archived(channel.id) => !room.replicas.is_archive_reader(user, channel),
+        ChannelData::Members => {
+            let sees_hidden_members = channel.is_auditorium() && channel.shows_all_members_to(user);
+            has_bypassed_admission || (sees_hidden_members && !is_moderator)
+        }
+        ChannelData::Bans => is_hidden || (is_archived && !room.replicas.is_archive_reader(user, channel)),
+        _ if is_archived => !room.replicas.is_archive_reader(user, channel),
         ChannelData::History | ChannelData::Search => has_bypassed_admission,
         ChannelData::Topic => is_secret && has_bypassed_admission,
         ChannelData::Modes => is_hidden || (has_bypassed_admission && channel.key.is_some()),
-        ChannelData::Bans => is_hidden,
         ChannelData::Registration => {
             is_hidden && listed_rank(room, user, channel) != Some(MemberRank::Founder)
         }

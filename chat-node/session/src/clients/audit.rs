@@ -5,8 +5,10 @@ use chat_state::command::SignedIn;
 use crate::{
     audit::{
         Actor, AuditAction, AuditEvent, Proposer,
-        names::{NOT_PERMITTED, account_name, denial_name, known_account, known_user, operator_name},
-        privileges::{ChannelData, read_needs_server_operator},
+        names::{
+            NOT_PERMITTED, SignInMethod, account_name, denial_name, known_account, known_user, operator_name,
+        },
+        privileges::{ChannelData, has_rights_from_server_operator, read_needs_server_operator},
     },
     clients::context::CommandContext,
 };
@@ -33,6 +35,13 @@ impl<Who> CommandContext<'_, Who> {
     /// Logs a failed sign-in. `account` is the name that the client has sent.
     pub(crate) fn audit_failed_sign_in(&mut self, account: &str, reason: &'static str) {
         self.audit_authentication(AuditAction::SignIn, known_account(self.room, account), Some(reason));
+    }
+
+    /// Logs the failed sign-in of an identity provider's user who has a valid token but no account. The prefix stops
+    /// `username` from appearing as another user's account.
+    pub(crate) fn audit_rejected_provider_user(&mut self, username: &str, reason: &'static str) {
+        let event = self.proposer().event(AuditAction::SignIn).with_target(format!("provider:{username}"));
+        self.clients.audit.record(event.with_detail(SignInMethod::Provider.name()).failed(reason));
     }
 
     /// Logs an attempt to sign in to `account`, or to open or resume one of its sessions.
@@ -87,12 +96,23 @@ impl CommandContext<'_> {
 
     /// Logs a read of the channel `name` if only server operator status allows it.
     pub(crate) fn audit_channel_read(&mut self, name: &str, data: ChannelData) {
-        if self.room.is_server_operator(self.identity.user)
-            && let Some(channel) = self.room.replicas.find_channel(name)
-            && read_needs_server_operator(self.room, self.identity.user, channel, data)
+        let (room, user) = (self.room, self.identity.user);
+        if let Some(channel) = room.replicas.find_channel(name)
+            && (room.is_server_operator(user) || has_rights_from_server_operator(room, user, channel))
+            && read_needs_server_operator(room, user, channel, data)
         {
             let event = self.proposer().privileged_event(AuditAction::Read);
             self.clients.audit.record(event.in_channel(&channel.name).with_detail(data.name()));
+        }
+    }
+
+    /// Logs the channels that a server operator's new connection receives without a JOIN, if the user is in them only
+    /// because of that status.
+    pub(crate) fn audit_inherited_channels(&mut self) {
+        if self.room.is_server_operator(self.identity.user) {
+            for channel in self.room.replicas.joined_channels(self.identity.user) {
+                self.audit_channel_read(&channel.name, ChannelData::History);
+            }
         }
     }
 }

@@ -90,7 +90,9 @@ pub(super) fn remove_from_account_channels(cx: &mut CommandContext<'_>, user: Us
     let found = cx.room.replicas.shard(shard);
     if found.is_in_channel_list(account, channel) {
         let action = ServerAction::PartAccount { account, name: channel };
-        cx.propose_untracked(shard, None, action.encode(found.level()));
+        // The origin lets the audit log attribute the change to the requester.
+        let origin = cx.next_origin();
+        cx.propose_untracked(shard, Some(origin), action.encode(found.level()));
     }
 }
 

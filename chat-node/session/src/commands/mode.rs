@@ -318,6 +318,7 @@ fn send_mask_list(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, list: L
         && !is_server_operator
         && !channel.is_at_least(cx.identity.user, MemberRank::HalfOperator)
     {
+        cx.audit_denial_in(&channel.name, AuditAction::ReadChannel, "");
         cx.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
         return;
     }

@@ -157,6 +157,7 @@ impl Registrations {
         identity: Identity,
     ) {
         let Some(id) = self.on_session_opened(room, clients, request, identity) else { return };
+        clients.for_connection(room, id).with_identity(identity).audit_inherited_channels();
         let user = identity.user;
         for channel in room.replicas.joined_channels(user) {
             clients.connections.subscribe(id, channel.id);

@@ -142,6 +142,7 @@ impl Resumes {
             }
             let behind = seen.iter().any(|seen| self.is_behind(room, seen, *attached_at));
             if !behind {
+                clients.for_connection(room, id).with_identity(identity).audit_inherited_channels();
                 replay_session(room, clients, id, identity);
                 may_continue = has_time();
                 planted_bug!(TimeBudgetIgnored => may_continue = true);

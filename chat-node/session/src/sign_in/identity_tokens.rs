@@ -75,28 +75,39 @@ impl SignIns {
                 if let Err(reason @ (CloseReason::AccountSuspended | CloseReason::TokenRevoked)) =
                     cx.room.admit_account(&signed_in.account, Some(&person.token())) =>
             {
-                cx.audit_failed_sign_in(&signed_in.account, denial_name(&reason));
+                audit_rejected_user(cx, &person, Some(&reason));
                 reject_token(cx, &reason.text());
             }
             Ok(signed_in) => complete_sign_in(cx, signed_in, AuthMethod::Sasl),
             Err(text) => {
-                audit_rejected_user(cx, &person);
+                audit_rejected_user(cx, &person, None);
                 reject_token(cx, &text);
             }
         }
     }
 }
 
-/// Logs the failed sign-in of a user who has a valid token, and may have no account.
-fn audit_rejected_user<Who>(cx: &mut CommandContext<'_, Who>, person: &ProviderUser) {
+/// Logs the failed sign-in of a user who has a valid token, and may have no account. Without a `denial`, the admission
+/// check provides the reason.
+fn audit_rejected_user<Who>(
+    cx: &mut CommandContext<'_, Who>,
+    person: &ProviderUser,
+    denial: Option<&CloseReason>,
+) {
     let token = person.token();
     let account = token
         .identities
         .iter()
         .find_map(|identity| cx.room.replicas.directory().account_of_identity(identity));
     let name = account.map_or("", |account| &account.name);
-    let denial = cx.room.admit_account(name, Some(&token)).err();
-    cx.audit_failed_sign_in(name, denial.as_ref().map_or(REJECTED, denial_name));
+    let admission = cx.room.admit_account(name, Some(&token));
+    let reason = denial.or(admission.as_ref().err()).map_or(REJECTED, denial_name);
+    if account.is_some() {
+        cx.audit_failed_sign_in(name, reason);
+    } else {
+        let username = person.account.as_ref().map_or(&person.subject, |(username, _)| username);
+        cx.audit_rejected_provider_user(username, reason);
+    }
 }
 
 fn resolve_provider_account<Who>(

@@ -107,6 +107,8 @@ fn changes_of_rights_in_a_channel() {
         (ben, "NICK benny", ""),
         (ben, "JOIN #team hush", "channel.join FAILED invite-only by ben #team"),
         (ben, "CHATHISTORY LATEST #team * 5", "channel.read FAILED not-permitted by ben #team"),
+        (ben, "CS INFO #team", "channel.read FAILED not-permitted by ben #team"),
+        (ben, "CS ACCESS #team", "channel.read FAILED not-permitted by ben #team"),
         (ben, "INVITE root #team", "channel.invite FAILED not-permitted by ben #team root"),
         (ann, "INVITE benny #team", "channel.invite by ann #team ben"),
         (ben, "JOIN #team", "channel.join by ben #team"),
@@ -115,6 +117,8 @@ fn changes_of_rights_in_a_channel() {
         (ben, "TOPIC #team :hush!", "channel.topic FAILED not-permitted by ben #team"),
         (ben, "KICK #team ann :hush", "channel.kick FAILED not-permitted by ben #team ann"),
         (ben, "MODE #team -i", "channel.mode FAILED not-permitted by ben #team"),
+        (ben, "MODE #team I", "channel.read FAILED not-permitted by ben #team"),
+        (ben, "CS ACCESS #team", "channel.read FAILED not-permitted by ben #team"),
         (ben, "CS DROP #team", "channel.drop FAILED rejected by ben #team"),
         (ann, "MODE #team +ikb hush ~a:mal", "channel.mode by ann #team +k; channel.mode by ann #team ~a:mal +b"),
         (ann, "MODE #team +h benny", "channel.rank by ann #team ben +h"),
@@ -164,6 +168,62 @@ fn privileges_in_a_channel() {
         (root, "CS TRANSFER #team ben", "channel.transfer by root as root #team ben"),
         (root, "CS DROP #team", "channel.drop by root as root #team"),
     ]);
+}
+
+#[test]
+fn privileged_reads_of_members_and_bans() {
+    let Office { mut room, ann, ben, root } = office();
+    room.run(ann, &["MODE #team -s", "JOIN #stage", "MODE #stage +u", "JOIN #old", "MODE #old +s"]);
+    room.run(ben, &["JOIN #stage"]);
+    room.run(root, &["JOIN #team,#stage,#old", "CS ARCHIVE #old"]);
+    events(&mut room);
+    #[rustfmt::skip]
+    check(&mut room, &[
+        // Only members can list the absent members.
+        (root, "CHANNELINFO #team", "operator.read by root as root #team members"),
+        (root, "NAMES #stage", ""),
+        (root, "MODE #stage +o root", "channel.rank by root as root #stage root +o"),
+        (root, "NAMES #stage", "operator.read by root as root #stage members"),
+        // A former member can read a secret archive, but not its bans.
+        (root, "TOPIC #old", ""),
+        (root, "MODE #old b", "operator.read by root as root #old masks"),
+    ]);
+}
+
+#[test]
+fn a_read_just_after_giving_up_the_status_is_privileged() {
+    let Office { mut room, ann, root, .. } = office();
+    room.run(ann, &["PRIVMSG #team :hush"]);
+    room.run(root, &["JOIN #team"]);
+    room.pause_logs(false, true);
+    room.run(root, &["MODE root -o"]);
+    events(&mut room);
+    assert!(room.run(root, &["CHATHISTORY LATEST #team * 5"]).contains("hush"));
+    assert_eq!(events(&mut room), "operator.read by root as * #team history");
+}
+
+#[test]
+fn each_connection_that_receives_a_bypassed_channel_is_logged() {
+    let Office { mut room, root, .. } = office();
+    room.run(root, &["JOIN #team,#open"]);
+    events(&mut room);
+    let (phone, welcome) = sign_in(&mut room, "root", "root", "192.0.2.4");
+    let read = "operator.read by root as root #team history";
+    assert_eq!(events(&mut room), format!("sign-in by root password; {read}"));
+    room.disconnect(phone);
+    let phone = connect(&mut room, "192.0.2.5");
+    let resume = format!("RESUME {} *", word_after(&welcome, "RESUME TOKEN "));
+    check(&mut room, &[(phone, &resume, &format!("session.resume by root root; {read}"))]);
+}
+
+#[test]
+fn an_absent_member_leaves_a_private_channel() {
+    let Office { mut room, ann, ben, .. } = office();
+    room.run(ann, &["INVITE ben #team"]);
+    room.run(ben, &["JOIN #team", "QUIT"]);
+    let (ben, _) = sign_in(&mut room, "ben", "ben", "192.0.2.4");
+    events(&mut room);
+    check(&mut room, &[(ben, "PART #team", "channel.part by ben #team")]);
 }
 
 #[test]
@@ -312,6 +372,35 @@ fn other_ways_of_signing_in() {
 }
 
 #[test]
+fn a_rejected_sign_in_identifies_a_user_whose_account_is_locked_or_missing() {
+    let Office { mut room, root, .. } = office();
+    room.manage_account("ben", None);
+    events(&mut room);
+    for (pass, nick) in [("PASS hush-password", "NICK ben"), ("PASS BEN:hush-password", "NICK visitor")] {
+        let id = connect(&mut room, "192.0.2.4");
+        room.run(id, &[pass, nick, "USER u 0 * :U"]);
+        assert_eq!(events(&mut room), "sign-in FAILED wrong-password by ben password");
+    }
+    authenticate(&mut room, "PLAIN", &["\0BEN\0hush-password"]);
+    assert_eq!(events(&mut room), "sign-in FAILED wrong-password by ben password");
+
+    // The provider's user is not the owner of the account with the same name.
+    let cat = room.register("cat", "192.0.2.3");
+    room.run(cat, &["REGISTER * * hush-password"]);
+    events(&mut room);
+    let bearer = |token| format!("n,,\x01auth=Bearer {token}/hush\x01\x01");
+    authenticate(&mut room, "OAUTHBEARER", &[&bearer("1/cat")]);
+    assert_eq!(events(&mut room), "sign-in FAILED rejected provider:cat provider");
+
+    let dan = authenticate(&mut room, "OAUTHBEARER", &[&bearer("2/dan")]);
+    room.run(dan, &["NICK dan", "USER u 0 * :U"]);
+    room.run(root, &["NS DROP dan"]);
+    events(&mut room);
+    authenticate(&mut room, "OAUTHBEARER", &[&bearer("2/dan")]);
+    assert_eq!(events(&mut room), "sign-in FAILED invalid-token provider:dan provider");
+}
+
+#[test]
 fn a_session_is_resumed_and_expires() {
     let Office { mut room, .. } = office();
     let (phone, welcome) = sign_in(&mut room, "ben", "phone", "192.0.2.4");
@@ -343,6 +432,16 @@ fn automatic_revocations_are_logged_but_not_replayed() {
     assert_eq!(events(&mut room), "session.revoke guest:cat account-required; account.lock ben");
     room.fail_over();
     assert_eq!(events(&mut room), "");
+}
+
+#[test]
+fn a_status_ends_with_the_account_that_granted_it() {
+    let Office { mut room, ann, .. } = office();
+    room.run(ann, &["OPER root hush-password"]);
+    room.manage_account("root", Some("hush-password2"));
+    room.advance_time(5_000);
+    let logged = events(&mut room);
+    assert!(logged.starts_with("operator.grant by ann as root; account.manage root; operator.revoke ann"));
 }
 
 #[test]

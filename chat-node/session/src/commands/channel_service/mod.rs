@@ -91,6 +91,9 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
     let own_channel =
         cx.room.replicas.channel(name).filter(|channel| is_founder(channel) || may_archive(channel));
     let Some(channel) = own_channel.or_else(|| require_channel(cx, name)) else {
+        if matches!((&*command, &words[2..]), ("INFO", _) | ("ACCESS", [] | [_])) {
+            cx.audit_denial_in(name, AuditAction::ReadChannel, "");
+        }
         audit_rejection(cx, &command, name, &words[2..]);
         return LineOutcome::Done;
     };

@@ -39,5 +39,5 @@ pub const RESTORE_CHOICE_ERROR_CODE: &str = "[NeedsRestoreChoice]";
 
 /// Returns whether a line of a node's log, in either format, is an audit event. Such lines contain personal data.
 pub fn is_audit_line(line: &str) -> bool {
-    line.split_whitespace().nth(2) == Some("log=audit") || line.contains(r#","log":"audit","#)
+    line.split_whitespace().nth(2) == Some("logger=audit") || line.contains(r#","logger":"audit","#)
 }

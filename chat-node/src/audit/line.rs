@@ -7,11 +7,14 @@ use chat_session::AuditEvent;
 use contract::config::LogFormat;
 
 /// Appends the line to `out`. It starts with a time and a level, like the node's other log lines.
+///
+/// No field may be called `log`. Fluent Bit and Filebeat add a field with that name, and Elasticsearch rejects a record
+/// in which it is duplicated or has another type.
 pub(super) fn write_line(out: &mut String, format: LogFormat, time: UnixMillis, event: &AuditEvent) {
     // Writing to a string cannot fail.
     match format {
         LogFormat::Text => {
-            let _ = write!(out, "{time}  INFO log=audit");
+            let _ = write!(out, "{time}  INFO logger=audit");
             for (name, value) in event.text_fields() {
                 let _ = write!(out, " {name}=");
                 if needs_quotes(value) {
@@ -25,7 +28,7 @@ pub(super) fn write_line(out: &mut String, format: LogFormat, time: UnixMillis, 
             }
         }
         LogFormat::Json => {
-            let _ = write!(out, r#"{{"timestamp":"{time}","level":"INFO","log":"audit""#);
+            let _ = write!(out, r#"{{"timestamp":"{time}","level":"INFO","logger":"audit""#);
             for (name, value) in event.text_fields() {
                 let _ = write!(out, r#","{name}":"#);
                 write_quoted(out, value);
@@ -86,7 +89,7 @@ mod tests {
     #[test]
     fn a_value_cannot_forge_a_field_or_a_line() {
         let target = r#""ü\\\" account\u003dann\u000a\u001b\u2028\u202e\ud83d\ude42""#;
-        let fields = format!("log=audit action=server.ban outcome=success target={target} count=2");
+        let fields = format!("logger=audit action=server.ban outcome=success target={target} count=2");
         assert_eq!(line(LogFormat::Text), format!("1970-01-01T00:00:00.000Z  INFO {fields}\n"));
     }
 

@@ -19,7 +19,7 @@ fn events(nodes: &[StartingNode]) -> Vec<String> {
     let summarize = |event: Value| {
         ["action", "outcome", "account", "target"].map(|name| event[name].as_str().unwrap_or("-")).join(" ")
     };
-    let mut events: Vec<String> = lines.filter(|line| line["log"] == "audit").map(summarize).collect();
+    let mut events: Vec<String> = lines.filter(|line| line["logger"] == "audit").map(summarize).collect();
     events.sort();
     events
 }

@@ -48,7 +48,7 @@ export class ChatNode {
 
   /** The lines of its audit log. */
   get auditLines() {
-    return this.#log.split('\n').slice(0, -1).filter((line) => line.includes(' log=audit '));
+    return this.#log.split('\n').slice(0, -1).filter((line) => line.includes(' logger=audit '));
   }
 
   /** The last lines of its log. */

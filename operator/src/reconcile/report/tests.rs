@@ -243,7 +243,7 @@ fn pod_problems_are_reported_with_a_remedy() {
             json!({"phase": "Running", "containerStatuses": [{
                 "name": "chat-node", "ready": false, "restartCount": 2, "image": "x", "imageID": "",
                 "state": {"running": {}},
-                "lastState": {"terminated": {"exitCode": 137, "message": "2026-01-01T00:00:00Z  INFO log=audit account=ann\n"}},
+                "lastState": {"terminated": {"exitCode": 137, "message": "2026-01-01T00:00:00Z  INFO logger=audit account=ann\n"}},
             }]}),
             "pod a-0 exited with code 137 (Error); see `kubectl logs a-0 --previous --namespace default`",
         ),

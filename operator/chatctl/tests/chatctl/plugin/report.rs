@@ -15,8 +15,8 @@ PRIVATE payload
 2026-01-01T00:00:04Z  WARN chat_node: a later version says new_field=PRIVATE
 {"timestamp":"2026-01-01T00:00:05Z","level":"INFO","message":"disconnected a user","reason":"PRIVATE","user":"PRIVATE"}
 {"timestamp":"2026-01-01T00:00:06Z","level":"DEBUG","message":"PRIVATE"}
-2026-01-01T00:00:07Z  INFO log=audit action=sign-in outcome=success address=PRIVATE
-{"timestamp":"2026-01-01T00:00:08Z","level":"INFO","log":"audit","action":"server.kill","target":"PRIVATE"}
+2026-01-01T00:00:07Z  INFO logger=audit action=sign-in outcome=success address=PRIVATE
+{"timestamp":"2026-01-01T00:00:08Z","level":"INFO","logger":"audit","action":"server.kill","target":"PRIVATE"}
 thread 'worker' panicked at src/a.rs:1:1:
 byte index 3 is not a char boundary of `PRIVATE`
 chat-node: the key PRIVATE-key is too long

@@ -438,6 +438,7 @@ fn channel_commands() -> Vec<ChannelCommand> {
         },
         ChannelCommand::KickWithAccount {
             account: channel_account(),
+            invited_users: vec![UserId(2)],
             kick: Box::new(ChannelCommand::KickAccount { channel, account: ACCOUNT }),
         },
         ChannelCommand::SyncMember(Box::new(MemberSync {

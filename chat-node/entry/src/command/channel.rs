@@ -290,9 +290,11 @@ pub enum ChannelCommand {
         tags: String,
     },
     /// A `Kick` or `KickAccount` that is judged by the account's highest rank. It also revokes the account's other
-    /// memberships, and its entry in the access list.
+    /// memberships, its invitations and its entry in the access list.
     KickWithAccount {
         account: ChannelAccount,
+        /// The account's users who were invited as guests, before they signed in. The shard may not know their account.
+        invited_users: Vec<UserId>,
         #[serde(deserialize_with = "nested::deserialize")]
         kick: Box<ChannelCommand>,
     },

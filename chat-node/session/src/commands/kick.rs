@@ -76,15 +76,17 @@ fn kick_account(
     let mut members = cx.room.replicas.directory().users_of_account(&account.id.name);
     members.retain(|user| channel.member(*user).is_some());
     let is_whole_account = kicks_whole_accounts(cx, channel);
-    let has_access = shard.has_revocable_access(account.number, channel.id)
-        || (is_whole_account && shard.listed_rank(channel.id, &account.id).is_some());
+    let is_listed_or_invited = shard.listed_rank(channel.id, &account.id).is_some()
+        || !users_invited_as_guests(cx, channel, account).is_empty();
+    let has_access =
+        shard.has_revocable_access(account.number, channel.id) || (is_whole_account && is_listed_or_invited);
     if members.is_empty() && has_access {
         return kick_absent_account(cx, channel, account);
     }
     if members.is_empty() || !is_whole_account {
         return kick_nick(cx, channel, nick, reason);
     }
-    // One rejection is enough.
+    // The shard rejects every kick in this case, so one is enough to produce the error.
     if !shard.may_kick_account(channel, requester, account, cx.room.authority_of(requester)) {
         members.truncate(1);
     }
@@ -96,6 +98,18 @@ fn kick_account(
     for member in members {
         propose_kick(cx, channel, member, Some(account), reason);
     }
+}
+
+/// Returns the account's users who still have an invitation from before they signed in.
+fn users_invited_as_guests(
+    cx: &CommandContext<'_>,
+    channel: &Channel,
+    account: &ChannelAccount,
+) -> Vec<UserId> {
+    let shard = cx.room.replicas.shard(channel.id.shard);
+    let mut users = cx.room.replicas.directory().users_of_account(&account.id.name);
+    users.retain(|user| shard.is_invited(channel, *user, None));
+    users
 }
 
 /// Kicks only the user called `nick`, or replies that this user is not in the channel.
@@ -118,16 +132,17 @@ fn propose_kick(
     let Some(prefix) = &cx.room.replicas.prefix_of(cx.identity) else { return };
     let target_nick = &cx.room.replicas.nick_or(target, "");
     let kind = PendingKind::Kick { name: channel.name.to_string(), nick: target_nick.clone() };
-    let kick = Kick { channel: channel.id, target, target_nick, target_account, reason, prefix };
+    let invited_users =
+        &target_account.map(|account| users_invited_as_guests(cx, channel, account)).unwrap_or_default();
+    let kick =
+        Kick { channel: channel.id, target, target_nick, target_account, invited_users, reason, prefix };
     cx.propose_action(channel.id.shard, UserAction::Kick(kick), kind);
 }
 
 /// Revokes the access of an account that is not currently in the channel.
-fn kick_absent_account(
-    cx: &mut CommandContext<'_>,
-    Channel { id, name: channel, .. }: &Channel,
-    account: &ChannelAccount,
-) {
+fn kick_absent_account(cx: &mut CommandContext<'_>, channel: &Channel, account: &ChannelAccount) {
+    let invited_users = &users_invited_as_guests(cx, channel, account);
+    let Channel { id, name: channel, .. } = channel;
     let shard = cx.room.replicas.shard(id.shard);
     let name = &account.id.name;
     let listed_rank = shard.listed_rank(*id, &account.id);
@@ -144,6 +159,11 @@ fn kick_absent_account(
         format!("{name} was not in {channel}, and is no longer invited or remembered there.")
     };
     let kind = PendingKind::Registration { name: channel.to_string(), success_notice };
-    let action = UserAction::KickAbsent { channel: *id, account: account.number, details: Some(account) };
+    let action = UserAction::KickAbsent {
+        channel: *id,
+        account: account.number,
+        details: Some(account),
+        invited_users,
+    };
     cx.propose_action(id.shard, action, kind);
 }

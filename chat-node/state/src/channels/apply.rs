@@ -155,8 +155,8 @@ impl ChannelShard {
                 None => self.apply_topic(user, channel, topic, prefix, authority),
             },
             UserAction::Kick(kick) => self.kick(user, kick, authority),
-            UserAction::KickAbsent { channel, account, details } => {
-                self.kick_absent_account(user, channel, account, details, authority)
+            UserAction::KickAbsent { channel, account, details, invited_users } => {
+                self.kick_absent_account(user, channel, account, details, invited_users, authority)
             }
             UserAction::Mode { channel, changes, prefix } => {
                 self.apply_mode(user, channel, changes, prefix, authority)

@@ -38,7 +38,7 @@ impl ChannelShard {
         kick: Kick<'_>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let Kick { channel, target, target_nick, target_account, reason, prefix } = kick;
+        let Kick { channel, target, target_nick, target_account, invited_users, reason, prefix } = kick;
         let found = self.require_channel(channel)?;
         found.require_rank(user, MemberRank::HalfOperator, authority)?;
         if found.member(target).is_none() {
@@ -49,7 +49,7 @@ impl ChannelShard {
         }
         let name = Arc::clone(&found.name);
         if let Some(account) = target_account {
-            self.kick_account(user, channel, account, authority)?;
+            self.kick_account(user, channel, account, invited_users, authority)?;
         }
         self.remove_invitation(channel, PersonId::new(target, self.known_account_of(target)));
         self.remove_parted_or_kicked_member(channel, target);
@@ -71,23 +71,26 @@ impl ChannelShard {
         channel: ChannelId,
         account: AccountNumber,
         details: Option<&ChannelAccount>,
+        invited_users: &[UserId],
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         self.require_channel(channel)?.require_rank(user, MemberRank::HalfOperator, authority)?;
         if let Some(details) = details {
-            self.kick_account(user, channel, details, authority)?;
+            self.kick_account(user, channel, details, invited_users, authority)?;
         }
         self.remove_account_channel(account, channel);
         self.remove_invitation(channel, PersonId::Account(account));
         Ok(EventKind::RegistrationChanged { channel })
     }
 
-    /// Removes the account's entry in the access list and its saved ranks, and marks its members for removal.
+    /// Removes the account's entry in the access list, its saved ranks and the invitations of `invited_users`. Marks
+    /// its members for removal.
     fn kick_account(
         &mut self,
         user: UserId,
         channel: ChannelId,
         account: &ChannelAccount,
+        invited_users: &[UserId],
         authority: Authority,
     ) -> Result<(), Refusal> {
         let found = self.require_channel(channel)?;
@@ -98,6 +101,9 @@ impl ChannelShard {
             found.members.users().filter(|member| self.known_account_of(*member) == Some(account.number));
         for member in members.collect::<Vec<_>>() {
             self.tables.right_sources.set_admission(channel, member, Admission::Kicked);
+        }
+        for invited in invited_users {
+            self.remove_invitation(channel, PersonId::Guest(*invited));
         }
         self.tables.registry.set_access(channel, &account.id, None);
         self.tables.absences.remove_saved_ranks(channel, account.number, &MemberRank::ALL);

@@ -8,6 +8,7 @@ use crate::{
     channels::CopyCursor,
     command::{ChannelAccount, ChannelCommand as Stored, Command},
     compatibility::quit_cause,
+    ids::UserId,
 };
 
 impl<'a> ChannelAction<'a> {
@@ -59,8 +60,10 @@ impl<'a> ChannelAction<'a> {
                 prefix: &message.prefix,
                 record: Some(message),
             }),
-            Stored::Kick { .. } | Stored::KickAccount { .. } => by_member(decode_kick(command, None)?),
-            Stored::KickWithAccount { account, kick } => by_member(decode_kick(kick, Some(account))?),
+            Stored::Kick { .. } | Stored::KickAccount { .. } => by_member(decode_kick(command, None, &[])?),
+            Stored::KickWithAccount { account, invited_users, kick } => {
+                by_member(decode_kick(kick, Some(account), invited_users)?)
+            }
             Stored::Mode { channel, changes, prefix } => {
                 by_member(UserAction::Mode { channel: *channel, changes, prefix })
             }
@@ -184,13 +187,22 @@ fn decode_join(command: &Stored) -> Option<Join<'_>> {
 fn decode_kick<'a>(
     command: &'a Stored,
     target_account: Option<&'a ChannelAccount>,
+    invited_users: &'a [UserId],
 ) -> Option<UserAction<'a>> {
     match *command {
         Stored::Kick { channel, target, ref target_nick, ref reason, ref prefix } => {
-            Some(UserAction::Kick(Kick { channel, target, target_nick, target_account, reason, prefix }))
+            Some(UserAction::Kick(Kick {
+                channel,
+                target,
+                target_nick,
+                target_account,
+                invited_users,
+                reason,
+                prefix,
+            }))
         }
         Stored::KickAccount { channel, account } => {
-            Some(UserAction::KickAbsent { channel, account, details: target_account })
+            Some(UserAction::KickAbsent { channel, account, details: target_account, invited_users })
         }
         _ => None,
     }

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     channels::CopyCursor,
     command::{ChannelAccount, ChannelCommand as Stored, Command},
+    ids::UserId,
 };
 
 impl UserAction<'_> {
@@ -34,7 +35,15 @@ impl UserAction<'_> {
             Self::SetTopic { channel, topic, prefix, .. } => {
                 Stored::Topic { channel, topic: topic.to_owned(), prefix: Arc::clone(prefix) }
             }
-            Self::Kick(Kick { channel, target, target_nick, target_account, reason, prefix }) => {
+            Self::Kick(Kick {
+                channel,
+                target,
+                target_nick,
+                target_account,
+                invited_users,
+                reason,
+                prefix,
+            }) => {
                 let kick = Stored::Kick {
                     channel,
                     target,
@@ -42,10 +51,10 @@ impl UserAction<'_> {
                     reason: reason.to_owned(),
                     prefix: Arc::clone(prefix),
                 };
-                wrap_kick(kick, target_account, level)
+                wrap_kick(kick, target_account, invited_users, level)
             }
-            Self::KickAbsent { channel, account, details } => {
-                wrap_kick(Stored::KickAccount { channel, account }, details, level)
+            Self::KickAbsent { channel, account, details, invited_users } => {
+                wrap_kick(Stored::KickAccount { channel, account }, details, invited_users, level)
             }
             Self::Mode { channel, changes, prefix } => {
                 Stored::Mode { channel, changes: changes.to_vec(), prefix: Arc::clone(prefix) }
@@ -137,9 +146,18 @@ fn encode_join(join: Join<'_>, level: FeatureLevel) -> Stored {
     }
 }
 
-fn wrap_kick(kick: Stored, account: Option<&ChannelAccount>, level: FeatureLevel) -> Stored {
+fn wrap_kick(
+    kick: Stored,
+    account: Option<&ChannelAccount>,
+    invited_users: &[UserId],
+    level: FeatureLevel,
+) -> Stored {
     match account.filter(|_| level.supports(Feature::AccountKicks)) {
-        Some(account) => Stored::KickWithAccount { account: account.clone(), kick: Box::new(kick) },
+        Some(account) => Stored::KickWithAccount {
+            account: account.clone(),
+            invited_users: invited_users.to_vec(),
+            kick: Box::new(kick),
+        },
         None => kick,
     }
 }

@@ -61,12 +61,13 @@ pub enum UserAction<'a> {
         record: Option<&'a Arc<Message>>,
     },
     Kick(Kick<'a>),
-    /// Revokes the access of an account that has no user in the channel. `details` is like
-    /// [`Kick::target_account`].
+    /// Revokes the access of an account that has no user in the channel. `details` and `invited_users` are like
+    /// [`Kick::target_account`] and [`Kick::invited_users`].
     KickAbsent {
         channel: ChannelId,
         account: AccountNumber,
         details: Option<&'a ChannelAccount>,
+        invited_users: &'a [UserId],
     },
     Mode {
         channel: ChannelId,
@@ -200,8 +201,10 @@ pub struct Kick<'a> {
     pub channel: ChannelId,
     pub target: UserId,
     pub target_nick: &'a str,
-    /// If set, the kick applies to this account as a whole.
+    /// If set, the kick is judged by this account's highest rank, and revokes the access of all its users.
     pub target_account: Option<&'a ChannelAccount>,
+    /// The users of `target_account` who still have an invitation that they received as guests.
+    pub invited_users: &'a [UserId],
     pub reason: &'a str,
     pub prefix: &'a Arc<str>,
 }

@@ -16,15 +16,20 @@ impl Scenario {
         let is_member = shard.channels_of(target).any(|joined| joined == channel);
         let account = self.channel_account(target, 1);
         let prefix = &self.room.prefix(client);
+        let invited_users = &[target];
         let action = match &account {
-            Some(details) if !is_member => {
-                UserAction::KickAbsent { channel, account: details.number, details: Some(details) }
-            }
+            Some(details) if !is_member => UserAction::KickAbsent {
+                channel,
+                account: details.number,
+                details: Some(details),
+                invited_users,
+            },
             _ => UserAction::Kick(Kick {
                 channel,
                 target,
                 target_nick: "t",
                 target_account: account.as_ref(),
+                invited_users,
                 reason: "out",
                 prefix,
             }),

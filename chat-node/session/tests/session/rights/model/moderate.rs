@@ -193,9 +193,10 @@ impl Model {
             return Some(());
         }
         let memberships = self.memberships(user, name);
+        let former_guests: Vec<User> = self.presences_of(user).map(|id| self.presences[&id].guest).collect();
         let channel = self.channel(name);
         channel.members.retain(|id, _| !memberships.contains(id));
-        channel.invitations.remove(&user);
+        channel.invitations.retain(|invited, _| *invited != user && !former_guests.contains(invited));
         channel.access.retain(|account, rank| *account != user || *rank == Rank::Founder);
         self.end_passes(user, name);
         Some(())

@@ -150,11 +150,12 @@ impl ChannelShard {
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         self.registration(channel).ok_or(Refusal::NoChange)?.check_founder(by, authority)?;
-        // A founder who makes the channel temporary stays in charge of it, and can register it again.
-        let is_founder =
-            self.tables.right_sources.get(channel, user).account_rank == Some(MemberRank::Founder);
+        // A founder who makes the channel temporary stays in charge of it, and can register it again. A server operator
+        // acts in the founder's name, so `by` does not show whether the user is the founder.
+        let is_founder = authority == Authority::Member
+            || self.tables.right_sources.get(channel, user).account_rank == Some(MemberRank::Founder);
         if is_founder && self.channel(channel).is_some_and(|found| found.declared_topic.is_none()) {
-            self.tables.right_sources.remove(channel, user);
+            self.tables.right_sources.make_founder_independent(channel);
         }
         self.remove_registration(channel)
     }

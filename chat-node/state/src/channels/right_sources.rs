@@ -20,7 +20,7 @@ pub(super) struct RightSources(SharedMap<(ChannelId, UserId), MemberSources>);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct MemberSources {
     pub(super) admission: Admission,
-    /// The rank that the access list or the settings gave to the account when the member was last synchronised.
+    /// The rank that the access list or the settings gave to the account at the latest `SyncMember`.
     pub(super) account_rank: Option<MemberRank>,
     /// The ranks that end when `account_rank` changes.
     pub(super) from_account: Ranks,
@@ -66,6 +66,16 @@ impl RightSources {
 
     pub(super) fn remove(&mut self, channel: ChannelId, user: UserId) {
         self.0.remove(&(channel, user));
+    }
+
+    /// Makes the memberships and ranks of the founder's users independent of the channel's registration.
+    pub(super) fn make_founder_independent(&mut self, channel: ChannelId) {
+        for user in self.users_in(channel).collect::<Vec<_>>() {
+            let sources = self.get(channel, user);
+            if sources.account_rank == Some(MemberRank::Founder) && sources.admission != Admission::Kicked {
+                self.remove(channel, user);
+            }
+        }
     }
 
     pub(super) fn users(&self) -> impl Iterator<Item = UserId> {

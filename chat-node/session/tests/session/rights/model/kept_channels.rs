@@ -40,9 +40,10 @@ impl Model {
         Some(())
     }
 
-    /// Ends a registration. The founder's nick that does so retains its rank and its membership.
+    /// Ends a registration. The founder's nicks retain their rank and their membership.
     pub(super) fn unregister_as_founder(&mut self, presence: PresenceId, name: Name) -> Option<()> {
-        if let Some(member) = self.channel(name).members.get_mut(&presence) {
+        for id in self.memberships(self.presences[&presence].user, name) {
+            let member = self.channel(name).members.get_mut(&id)?;
             member.independent_ranks.insert(Rank::Founder);
             member.basis = Basis::Nothing;
         }

@@ -94,6 +94,11 @@ fn member_key(prefix: &str, account: Option<AccountNumber>) -> String {
     folded(prefix) + &account.map(|account| format!(" {account}")).unwrap_or_default()
 }
 
+/// Returns whether a [`member_key`] contains an account.
+fn is_key_of_account(key: &str) -> bool {
+    key.contains(' ')
+}
+
 impl ChannelShard {
     /// Returns the rank that a rejoined member had before losing the connection, if that rank has not been
     /// restored yet.
@@ -164,6 +169,16 @@ impl ChannelShard {
         let latest_ordinary_ms = self.latest_ordinary_deadline_ms();
         self.tables.absences.ranks.insert((until_ms, channel, member_key(prefix, account)), rank);
         self.tables.absences.limit_ranks(|deadline_ms| deadline_ms <= latest_ordinary_ms);
+    }
+
+    /// Drops the saved ranks that may have come from an access list or the settings. Only feature levels without
+    /// [`Feature::AccountRanks`] save such ranks. An account that is still entitled to its rank gets it with its next join.
+    pub(super) fn drop_saved_account_ranks(&mut self) {
+        let mut ranks = std::mem::take(&mut self.tables.absences.ranks);
+        ranks.retain(|(_, channel, key), rank| {
+            !(is_key_of_account(key) && self.may_be_account_rank(*channel, *rank))
+        });
+        self.tables.absences.ranks = ranks;
     }
 
     /// Retains every temporary channel for the deletion grace period. Called when the shard is restored.

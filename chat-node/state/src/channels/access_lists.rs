@@ -70,6 +70,14 @@ impl ChannelShard {
             .max(account.is_declared_operator.then_some(MemberRank::Operator))
     }
 
+    /// Returns whether the channel's registration, its access list or the settings may give `rank` to some account.
+    pub(super) fn may_be_account_rank(&self, channel: ChannelId, rank: MemberRank) -> bool {
+        let is_declared = self.channel(channel).is_some_and(|found| found.declared_topic.is_some());
+        (rank == MemberRank::Founder && self.registration(channel).is_some())
+            || (rank == MemberRank::Operator && is_declared)
+            || self.access_list(channel).is_some_and(|list| list.iter().any(|(_, listed)| listed == rank))
+    }
+
     /// Returns the rank with which a user edits the access list, or `None` if that rank is below operator.
     pub fn access_editor_rank(
         &self,

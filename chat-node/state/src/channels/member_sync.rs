@@ -157,10 +157,9 @@ impl ChannelShard {
         }
         // These members bypassed `+i` or `+k`, possibly with a rank or as server operators.
         for &(user, channel) in self.tables.user_accounts.exemptions_at_join.keys() {
-            if self.known_account_of(user).is_some() {
-                self.tables.right_sources.set_admission(channel, user, Admission::Unverified);
-            }
+            self.tables.right_sources.set_admission(channel, user, Admission::Unverified);
         }
+        self.drop_saved_account_ranks();
     }
 
     /// Returns the member's account, unless it was deleted while `sync` was in flight.

@@ -1,8 +1,7 @@
 //! Copies direct messages to their senders' shards. Only needed at older feature levels.
 
 use chat_state::{
-    channels::{ChannelShard, CopyCursor},
-    command::{ChannelCommand, Command},
+    channels::{ChannelShard, CopyCursor, action::ServerAction},
     entry::Request,
     ids::{Position, ShardId},
 };
@@ -48,14 +47,13 @@ impl BackgroundJobs {
         }
         let mut upto = CopyCursor { lineage: source.lineage(), position: source.position() };
         let mut is_complete = true;
-        for (count, command) in source.pending_copies(dest, from).enumerate() {
-            let ChannelCommand::CopyDirectMessage { position, .. } = &command else { continue };
+        for (count, original) in source.pending_copies(dest, from).enumerate() {
             if count == MAX_COPIES_PER_RUN {
-                upto.position = Position(position.0 - 1);
+                upto.position = Position(original.cursor.position.0 - 1);
                 is_complete = false;
                 break;
             }
-            let command = Command::Channel(command);
+            let command = ServerAction::CopyDirectMessage(original).encode(room.replicas.shard(dest).level());
             requests.push((
                 dest,
                 Request { origin: None, directory_position: room.replicas.directory().position(), command },

@@ -14,7 +14,7 @@ use crate::{
         action::OriginalMessage,
         history::{ConversationKey, History, Record},
     },
-    command::{ChannelCommand, Target},
+    command::Target,
     event::{Event, EventKind},
     ids::{Lineage, Position, SessionId, ShardId, UserId, home_shard},
     outcome::Refusal,
@@ -40,7 +40,7 @@ impl ChannelShard {
         self.indexes.last_pending_copy.keys().copied()
     }
 
-    /// Returns the commands that copy this shard's direct messages to shard `dest`, oldest message first.
+    /// Returns this shard's direct messages that must be copied to shard `dest`, oldest message first.
     ///
     /// Only messages after the cursor `after` are included. Get the cursor by calling [`Self::copy_cursor`]
     /// on `dest`. Messages that were removed from history are skipped.
@@ -48,14 +48,14 @@ impl ChannelShard {
         &self,
         dest: ShardId,
         after: CopyCursor,
-    ) -> impl Iterator<Item = ChannelCommand> + '_ {
+    ) -> impl Iterator<Item = OriginalMessage<'_>> {
         let after = self.resolve_copy_cursor(after);
         // This is called often, and usually there is nothing to copy.
         let any = self.indexes.last_pending_copy.get(&dest).is_some_and(|last| *last > after);
         any.then(|| self.find_pending_copies(dest, after))
             .into_iter()
             .flatten()
-            .filter_map(|event| self.copy_command(event))
+            .filter_map(|event| self.original_message(event))
     }
 
     fn find_pending_copies(&self, dest: ShardId, after: Position) -> Vec<&Arc<Event>> {
@@ -122,18 +122,17 @@ impl ChannelShard {
             .collect()
     }
 
-    fn copy_command(&self, event: &Event) -> Option<ChannelCommand> {
+    fn original_message<'a>(&self, event: &'a Event) -> Option<OriginalMessage<'a>> {
         let EventKind::Message { target: Target::User { user }, message, .. } = &event.kind else {
             return None;
         };
-        Some(ChannelCommand::CopyDirectMessage {
+        Some(OriginalMessage {
             source: self.shard(),
-            lineage: self.lineage_at(event.position),
-            position: event.position,
+            cursor: CopyCursor { lineage: self.lineage_at(event.position), position: event.position },
             sender: event.actor?,
             recipient: *user,
             time_ms: event.time_ms,
-            message: Arc::clone(message),
+            message,
         })
     }
 

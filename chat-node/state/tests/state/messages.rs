@@ -323,21 +323,20 @@ fn a_copy_is_applied_once() {
         expect_event(room.send_direct(alice, bob.user, &format!("m{n}"), None));
     }
     let (source, dest) = (home(&room, bob.user), home(&room, alice.user));
-    let due: Vec<_> = room.shard(source).pending_copies(dest, room.shard(dest).copy_cursor(source)).collect();
+    let due = room.pending_copies(source, dest);
     assert_eq!(due.len(), 5);
     for command in &due[..3] {
-        expect_event(room.propose_as_node(node, dest, Command::Channel(command.clone())));
+        expect_event(room.propose_as_node(node, dest, command.clone()));
     }
     // The node that runs the background jobs dies. The next one continues from what was copied.
     let other = room.register(2, 1);
-    let rest: Vec<_> =
-        room.shard(source).pending_copies(dest, room.shard(dest).copy_cursor(source)).collect();
+    let rest = room.pending_copies(source, dest);
     assert_eq!(rest, due[3..]);
     for command in due {
-        room.propose_as_node(other, dest, Command::Channel(command));
+        room.propose_as_node(other, dest, command);
     }
     assert_eq!(direct_texts(&room, alice.user, bob.user), ["m0", "m1", "m2", "m3", "m4"]);
-    assert_eq!(room.shard(source).pending_copies(dest, room.shard(dest).copy_cursor(source)).count(), 0);
+    assert_eq!(room.pending_copies(source, dest).len(), 0);
 }
 
 #[test]
@@ -358,11 +357,8 @@ fn a_copy_for_the_wrong_shard_is_malformed() {
     let (mut room, node, alice, bob) = users_on_different_shards();
     expect_event(room.send_direct(alice, bob.user, "one", None));
     let (source, dest) = (home(&room, bob.user), home(&room, alice.user));
-    let due: Vec<_> = room.shard(source).pending_copies(dest, Default::default()).collect();
-    assert_eq!(
-        refused(room.propose_as_node(node, source, Command::Channel(due[0].clone()))),
-        Refusal::Malformed
-    );
+    let due = room.pending_copies(source, dest);
+    assert_eq!(refused(room.propose_as_node(node, source, due[0].clone())), Refusal::Malformed);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_features::{Feature, FeatureLevel};
 use chat_state::{
-    channels::ChannelShard,
+    channels::{ChannelShard, action::ServerAction},
     command::{
         AttachSession, ChannelCommand, Command, CommonCommand, DirectoryCommand, DisconnectAction, Identity,
         MemberRank, Message, MessageKind, OpenSession, QuitCause, Target, TokenHash,
@@ -492,13 +492,19 @@ impl Room {
             let dest = ShardId(dest);
             for source in 1..=self.shard_count() {
                 let source = ShardId(source);
-                let cursor = self.shard(dest).copy_cursor(source);
-                let due: Vec<_> = self.shard(source).pending_copies(dest, cursor).collect();
-                for command in due {
-                    self.propose_as_node(node, dest, Command::Channel(command));
+                for command in self.pending_copies(source, dest) {
+                    self.propose_as_node(node, dest, command);
                 }
             }
         }
+    }
+
+    /// Returns the commands that copy the direct messages which `dest` still lacks from `source`.
+    pub fn pending_copies(&self, source: ShardId, dest: ShardId) -> Vec<Command> {
+        let originals = self.shard(source).pending_copies(dest, self.shard(dest).copy_cursor(source));
+        originals
+            .map(|original| ServerAction::CopyDirectMessage(original).encode(self.shard(dest).level()))
+            .collect()
     }
 
     /// Returns the sorted nicks of a channel's members, each with its highest rank prefix.

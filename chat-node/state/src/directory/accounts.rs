@@ -104,8 +104,8 @@ pub struct Account {
     /// The keys derived from the password. `None` if the account only signs in with certificates or through
     /// the identity provider.
     pub password: Option<PasswordKeys>,
-    /// The position of the event that last set or removed the password. It serves as the password's version
-    /// number.
+    /// The position of the event that last set or removed the password, or removed a certificate. It serves as the
+    /// version number of these credentials.
     pub password_set_at: Position,
     pub registered_at_ms: u64,
     pub kind: AccountKind,
@@ -239,6 +239,14 @@ impl Accounts {
     pub(super) fn renew_sign_in(&mut self, user: UserId, at: Position) {
         if let Some(signed_in) = self.signed_in.get_mut(&user) {
             signed_in.at = at;
+        }
+    }
+
+    /// Invalidates the sign-ins to `account` whose password or certificate was verified before the position `at`, but which
+    /// are not committed yet.
+    pub(super) fn invalidate_pending_sign_ins(&mut self, account: &str, at: Position) {
+        if let Some(account) = self.accounts.get_mut(folded(account).as_str()) {
+            Arc::make_mut(account).password_set_at = at;
         }
     }
 

@@ -99,7 +99,7 @@ impl Directory {
         if !self.level().supports(Feature::AccessRevocation) {
             return;
         }
-        // The latest token may be from this second, or from a provider whose clock is ahead.
+        // The latest token may be from this second, or even later by the log's clock.
         let after_latest_s =
             self.attested(account).map_or(0, |attested| attested.attestation.issued_at_s.saturating_add(1));
         let cutoff_s = after_latest_s.max(self.expiry_time_ms() / 1000);

@@ -125,9 +125,7 @@ impl Directory {
     ) -> Result<Effect, Refusal> {
         let node = proposal.producer.incarnation;
         match action {
-            DirectoryAction::User(action) => {
-                self.execute_user_action(self.validated_origin(proposal)?, action)
-            }
+            DirectoryAction::User(action) => self.execute_user_action(proposal, action),
             // `apply_one` handles registrations.
             DirectoryAction::RegisterNode { .. } => Err(Refusal::Malformed),
             DirectoryAction::Open { open, signed_in: None, shared_password, host_key } => {
@@ -166,11 +164,18 @@ impl Directory {
         }
     }
 
-    fn execute_user_action(&mut self, origin: Origin, action: UserAction<'_>) -> Result<Effect, Refusal> {
+    fn execute_user_action(
+        &mut self,
+        proposal: &Proposal,
+        action: UserAction<'_>,
+    ) -> Result<Effect, Refusal> {
+        let origin = self.validated_origin(proposal)?;
         let by = origin.user;
         match action {
             UserAction::SignIn(signed_in) => self.sign_in(origin, signed_in),
-            UserAction::BecomeServerOperator { account } => Ok(self.add_server_operator(by, account)),
+            UserAction::BecomeServerOperator { account } => {
+                self.add_server_operator(by, account, proposal.directory_position)
+            }
             UserAction::ResignServerOperator => self.remove_server_operator(by),
             UserAction::Nick { nick } => self.change_nick(by, nick),
             UserAction::Away { message } => self.set_session_away(by, origin.session, message),

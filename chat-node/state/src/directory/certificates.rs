@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chat_features::Feature;
+
 use crate::{
     command::Fingerprint,
     directory::{Account, Directory, apply::Effect},
@@ -46,6 +48,9 @@ impl Directory {
             // Revoke the device tokens, which may have been obtained with this certificate.
             self.accounts.sign_out_devices(&folded(&account));
             self.sign_out_other_sessions(&account, Some(session))?;
+            if self.level().supports(Feature::AccessRevocation) {
+                self.accounts.invalidate_pending_sign_ins(&account, self.state.common.next_position());
+            }
         } else {
             return Err(Refusal::NoChange);
         }

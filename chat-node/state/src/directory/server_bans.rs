@@ -85,7 +85,7 @@ impl Directory {
     }
 
     /// Returns `nick!username@host` with the real `address` and with its hidden host.
-    fn prefixes_at(&self, nick: &str, username: &str, address: &str) -> [String; 2] {
+    pub fn prefixes_at(&self, nick: &str, username: &str, address: &str) -> [String; 2] {
         let hidden = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
         [address, hidden.as_deref().unwrap_or(address)].map(|host| format!("{nick}!{username}@{host}"))
     }

@@ -7,7 +7,7 @@ use crate::{
     compatibility,
     directory::{Directory, apply::Effect},
     event::EventKind,
-    ids::UserId,
+    ids::{Position, UserId},
     outcome::Refusal,
 };
 
@@ -51,13 +51,25 @@ impl Directory {
         }
     }
 
-    pub(super) fn add_server_operator(&mut self, user: UserId, account: Option<&str>) -> Effect {
+    /// Makes `user` a server operator. `verified_at` is the position at which the proposing node verified the credentials
+    /// of `account`.
+    pub(super) fn add_server_operator(
+        &mut self,
+        user: UserId,
+        account: Option<&str>,
+        verified_at: Position,
+    ) -> Result<Effect, Refusal> {
+        let granting = account.and_then(|name| self.account(name));
+        let is_outdated = granting.is_some_and(|account| account.password_set_at > verified_at);
+        if is_outdated && self.level().supports(Feature::AccessRevocation) {
+            return Err(Refusal::SignInOutdated);
+        }
         self.accounts.server_operators.insert(user);
         match account {
             Some(account) => self.accounts.attestations.server_operators.insert(user, account.to_owned()),
             None => self.accounts.attestations.server_operators.remove(&user),
         };
-        (Some(user), EventKind::ServerOperatorChanged { user, is_operator: true })
+        Ok((Some(user), EventKind::ServerOperatorChanged { user, is_operator: true }))
     }
 
     pub(super) fn remove_server_operator(&mut self, user: UserId) -> Result<Effect, Refusal> {
@@ -75,8 +87,14 @@ impl Directory {
         self.remove_server_operator(user)
     }
 
+    /// Checks that `user` is a server operator. A status whose source has ended does not count, although a background job
+    /// has yet to revoke it. Otherwise, a command that was already proposed could undo the operator's own suspension.
     pub(super) fn require_server_operator(&self, user: UserId) -> Result<(), Refusal> {
-        if self.is_server_operator(user) { Ok(()) } else { Err(Refusal::NotServerOperator) }
+        let has_source = match self.operator_account(user) {
+            Some(account) => self.recheck_admission(account, None).is_ok(),
+            None => !self.level().supports(Feature::AccessRevocation),
+        };
+        if self.is_server_operator(user) && has_source { Ok(()) } else { Err(Refusal::NotServerOperator) }
     }
 
     pub(super) fn announce(&self, by: UserId, text: &str) -> Result<Effect, Refusal> {

@@ -233,7 +233,9 @@ fn only_server_operators_can_kill_users() {
     let bob = room.open(node, "bob");
     let kill = |user: UserId| DirectoryCommand::Kill { user, reason: "spam".into() };
     assert_eq!(refused(room.directory_request(bob, kill(ann.user))), Refusal::NotServerOperator);
-    expect_event(room.directory_request(ann, DirectoryCommand::SetServerOperator { is_operator: true }));
+    let oper =
+        room.directory.encoder().become_server_operator(room.directory.account("ann").expect("an account"));
+    expect_event(room.directory_request(ann, oper));
     let event = expect_event(room.directory_request(ann, kill(bob.user)));
     assert!(matches!(&event.kind, EventKind::Closing { user, .. } if *user == bob.user));
     assert_eq!(refused(room.directory_request(ann, kill(bob.user))), Refusal::NoSuchNick);

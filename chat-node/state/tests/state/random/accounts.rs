@@ -92,8 +92,8 @@ impl Scenario {
             },
             19 => DirectoryCommand::SetDisplayName { name: (n > 0).then(|| format!("Zoë {n}")) },
             20 | 21 => {
-                self.room
-                    .directory_request(client, DirectoryCommand::SetServerOperator { is_operator: true });
+                let oper = ProviderCommand::GrantServerOperator { account: NICKS[0].into() };
+                self.room.directory_request(client, DirectoryCommand::Provider(oper));
                 DirectoryCommand::SetSuspended { account: NICKS[n].into(), is_suspended: kind == 20 }
             }
             22..=24 => return self.sync_memberships(client, n),

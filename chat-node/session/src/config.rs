@@ -18,6 +18,8 @@ pub struct SessionConfig {
     /// The zero-based index of this worker. It is included in request IDs to make them unique within the
     /// node.
     pub worker: u16,
+    /// The revision of the configuration file, if it has one.
+    pub revision: Option<u64>,
     pub server_name: String,
     pub network: String,
     /// The server version shown in numerics 002 and 004 and by VERSION, such as `chat-node-0.3.0`.
@@ -88,6 +90,7 @@ impl SessionConfig {
             |names: &[String]| -> Vec<String> { names.iter().map(|name| configured_account(name)).collect() };
         Self {
             worker: 0,
+            revision: config.revision,
             server_name: config.server_name.clone(),
             network: config.network.clone(),
             version: concat!("chat-node-", env!("CARGO_PKG_VERSION")).to_owned(),

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Time within which every node is expected to see a changed Secret or ConfigMap: twice the kubelet's default delay.
-pub(super) const SECRET_PROPAGATION_MS: u64 = 180_000;
+const SECRET_PROPAGATION_MS: u64 = 180_000;
 
 /// Maximum number of account changes that are proposed per tick. Limits the memory used by queued requests.
 const MAX_CHANGES_PER_RUN: usize = 10_000;

@@ -363,8 +363,7 @@ impl BackgroundJobs {
             job_requests.request_once(Job::Tolerance, ShardId::DIRECTORY, Command::Directory(command));
         }
         announce_incarnation(room, incarnation, &mut job_requests);
-        let revision = (self.revision == SettingsRevision::Explicit).then_some(self.settings.revision);
-        self.revocations.run(room, revision, self.leadership.is_leader, &mut job_requests);
+        self.revocations.run(room, self.leadership.is_leader, &mut job_requests);
         if self.leadership.is_leader {
             self.run_leader_jobs(room, incarnation, is_initialized, &mut job_requests);
             self.remove_blocked_closing_users(room, &mut job_requests);

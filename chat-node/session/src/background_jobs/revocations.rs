@@ -1,7 +1,8 @@
 //! Revokes the rights whose source has ended: sessions, server operator status, and ranks and memberships in channels.
 //!
-//! This is the leader's job. Many sources are in the configuration, however, and the leader may be the last node to read
-//! a new configuration. For a while after such a change, the other nodes therefore revoke whatever the leader has left.
+//! This is the leader's job. Many sources are in the configuration, however, and the leader may have an outdated
+//! configuration until the end of a rollout. The nodes with the latest revision therefore revoke what the leader has not
+//! revoked after a short delay.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,6 @@ use chat_state::{
 use crate::{
     background_jobs::{
         channel_rights::sync_channel_rights,
-        managed_accounts::SECRET_PROPAGATION_MS,
         requests::{Job, JobRequests},
     },
     room::{RoomView, rights_changes::RightsWatcher},
@@ -27,44 +27,29 @@ const TAKEOVER_DELAY_MS: u64 = 1_500;
 pub(super) struct Revocations {
     watcher: RightsWatcher,
     /// The users whose rights may differ from their sources, each with the monotonic time at which that was noticed.
-    unsettled: BTreeMap<UserId, u64>,
-    /// The revision of this node's configuration at the previous run.
-    revision: Option<u64>,
-    /// The monotonic time until which the leader may still have an earlier revision.
-    propagated_at_ms: u64,
+    pending_users: BTreeMap<UserId, u64>,
 }
 
 impl Revocations {
-    /// Proposes the revocations that are due. `revision` is the revision of this node's configuration file, if it has one.
-    pub(super) fn run(
-        &mut self,
-        room: &RoomView,
-        revision: Option<u64>,
-        is_leader: bool,
-        job_requests: &mut JobRequests<'_>,
-    ) {
+    /// Proposes the revocations that are due.
+    pub(super) fn run(&mut self, room: &RoomView, is_leader: bool, job_requests: &mut JobRequests<'_>) {
         let directory = room.replicas.directory();
         let now_ms = job_requests.now.monotonic_ms;
-        if self.revision != revision {
-            self.revision = revision;
-            self.propagated_at_ms = now_ms + SECRET_PROPAGATION_MS;
-        }
-        // An outdated configuration would revoke the rights that the latest one grants.
-        let is_outdated = revision.is_some_and(|revision| revision < directory.settings().revision);
-        let is_responsible = is_leader || now_ms < self.propagated_at_ms;
-        if is_outdated || !is_responsible {
-            self.watcher = RightsWatcher::default();
-            self.unsettled.clear();
+        // An outdated configuration would revoke the rights that the latest one grants. Without revisions, the nodes
+        // cannot tell which configuration is the latest, so the leader's counts.
+        let may_revoke = if room.config.revision.is_some() { !room.has_outdated_config() } else { is_leader };
+        if !may_revoke {
+            *self = Self::default();
             return;
         }
         for user in self.watcher.take_changed_users(room, |user| directory.user(user).is_some()) {
-            self.unsettled.entry(user).or_insert(now_ms);
+            self.pending_users.entry(user).or_insert(now_ms);
         }
-        for (user, since_ms) in std::mem::take(&mut self.unsettled) {
+        for (user, since_ms) in std::mem::take(&mut self.pending_users) {
             let is_overdue = now_ms >= since_ms + TAKEOVER_DELAY_MS;
             let waits_for_leader = !is_leader && !is_overdue;
             if waits_for_leader || revoke_ended_rights(room, user, is_overdue, job_requests) {
-                self.unsettled.insert(user, since_ms);
+                self.pending_users.insert(user, since_ms);
             }
         }
     }

@@ -4,7 +4,7 @@ use std::mem;
 
 use chat_state::{
     command::{Command, DisconnectAction, QuitCause},
-    ids::{SessionId, ShardId, UserId},
+    ids::{Position, SessionId, ShardId, UserId},
 };
 
 use crate::{
@@ -118,10 +118,11 @@ impl Clients {
         }
     }
 
-    /// Ends this worker's sessions whose address a new server ban matches, although their user's address is not banned.
+    /// Ends this worker's sessions that match a new server ban, but that KLINE could not find.
     ///
-    /// KLINE itself finds only users, for whom the log stores the address of the first connection.
-    pub(crate) fn end_sessions_at_banned_addresses(&mut self, room: &RoomView) {
+    /// KLINE disconnects the users who existed at the position `proposed_at`, and knows only the address of each user's
+    /// first connection.
+    pub(crate) fn end_sessions_at_banned_addresses(&mut self, room: &RoomView, proposed_at: Position) {
         let directory = room.replicas.directory();
         let mut banned = Vec::new();
         for (id, connection) in self.connections.iter_strided(0, 1) {
@@ -129,10 +130,11 @@ impl Clients {
             let Some(user) = directory.user(identity.user) else { continue };
             let find_ban = |address| directory.find_ban_for_user(identity.user, address, room.now.unix_ms);
             let first_address = directory.address_of(identity.user, user);
-            if connection.client_info.host != first_address
-                && let Some(ban) = find_ban(&connection.client_info.host)
-                && find_ban(first_address).is_none()
-            {
+            // A session's ID is the position at which it was opened.
+            let is_new = identity.session.0 > proposed_at.0;
+            let has_other_address = connection.client_info.host != first_address;
+            let is_missed = is_new || (has_other_address && find_ban(first_address).is_none());
+            if is_missed && let Some(ban) = find_ban(&connection.client_info.host) {
                 banned.push((id, identity, CloseReason::Banned(ban.reason.clone())));
             }
         }

@@ -1,5 +1,6 @@
 //! The REGISTER command, and the `NickServ` commands that users and bots know from other IRC networks.
 
+use chat_features::Feature;
 use chat_protocol::{Line, casemap, numeric};
 use chat_state::{
     command::{Command, DirectoryCommand},
@@ -15,11 +16,11 @@ use crate::{
         sign_in::{AuthMethod, CheckPurpose},
     },
     rate_limits::storage_quota::StoredItem,
-    room::RoomView,
     service::Service,
     sign_in::{
         SignIns,
         devices::{sign_out_all_users, sign_out_everywhere},
+        outcome::OTHER_ACCOUNT,
         passwords::PASSWORD_LENGTH,
     },
 };
@@ -71,22 +72,20 @@ pub(crate) fn handle_nickserv(cx: &mut CommandContext<'_>, sign_ins: &mut SignIn
         {
             cx.send_nickserv_notice(PASSWORD_HAS_SPACES);
         }
-        ("REGISTER", [password, ..]) => match account_registration_error(
-            cx.room,
-            &cx.room.replicas.nick_or(cx.identity.user, ""),
-            password,
-        ) {
-            Some((_, text)) => {
-                cx.audit_failure(AuditAction::RegisterAccount, "", REJECTED);
-                cx.send_nickserv_notice(&format!("{text}."));
+        ("REGISTER", [password, ..]) => {
+            match account_registration_error(cx, &cx.room.replicas.nick_or(cx.identity.user, ""), password) {
+                Some((_, text)) => {
+                    cx.audit_failure(AuditAction::RegisterAccount, "", REJECTED);
+                    cx.send_nickserv_notice(&format!("{text}."));
+                }
+                None if !cx.check_writable(Service::NickServ.name()) => {}
+                None if let Err(text) = count_registration(cx, sign_ins) => cx.send_nickserv_notice(&text),
+                None => {
+                    let via = AuthMethod::NickServ { then_nick: None };
+                    sign_ins.hash_new_password(cx, password, CheckPurpose::Register(via));
+                }
             }
-            None if !cx.check_writable(Service::NickServ.name()) => {}
-            None if let Err(text) = count_registration(cx, sign_ins) => cx.send_nickserv_notice(&text),
-            None => {
-                let via = AuthMethod::NickServ { then_nick: None };
-                sign_ins.hash_new_password(cx, password, CheckPurpose::Register(via));
-            }
-        },
+        }
         ("IDENTIFY" | "LOGIN", [account, _, ..])
             if cx.room.replicas.directory().account(&cx.room.account_for_sign_in(account)).is_some() =>
         {
@@ -295,7 +294,7 @@ pub(crate) fn register_account<Who>(
         let text = "An account has the name of your nick: change that first";
         return cx.fail("REGISTER", "ACCOUNT_NAME_MUST_BE_NICK", &[account], text);
     }
-    match account_registration_error(cx.room, nick, password) {
+    match account_registration_error(cx, nick, password) {
         Some((code, text)) => {
             cx.audit_failure(AuditAction::RegisterAccount, "", REJECTED);
             cx.fail("REGISTER", code, &[nick], &text);
@@ -318,15 +317,27 @@ fn count_registration<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &mut Sign
     cx.charge_storage_quota(StoredItem::Account)
 }
 
-/// Returns the error code and message if `nick` cannot be registered as an account with `password`.
-fn account_registration_error(room: &RoomView, nick: &str, password: &str) -> Option<(&'static str, String)> {
+/// Returns the error code and message if the client cannot register `nick` as an account with `password`.
+fn account_registration_error<Who>(
+    cx: &CommandContext<'_, Who>,
+    nick: &str,
+    password: &str,
+) -> Option<(&'static str, String)> {
+    let (room, directory) = (cx.room, cx.room.replicas.directory());
     let is_open = room.config.account_registration && !room.is_restricted_by_rules();
     if !room.offers_accounts() || !is_open || room.is_reserved_account_name(nick) {
         let text = "Only administrators can create this account".to_owned();
         return Some(("TEMPORARILY_UNAVAILABLE", text));
     }
-    if room.replicas.directory().account(nick).is_some() || room.is_account_pending(nick) {
+    if directory.account(nick).is_some() || room.is_account_pending(nick) {
         return Some(("ACCOUNT_EXISTS", format!("{nick} is registered already")));
+    }
+    // The directory shard checks this too, but would accept the request if the client's account were deleted meanwhile.
+    let is_signed_in =
+        cx.connection().identity().is_some_and(|identity| directory.account_of(identity.user).is_some());
+    if is_signed_in && directory.level().supports(Feature::AccountOwnership) {
+        let (code, text) = OTHER_ACCOUNT;
+        return Some((code, text.to_owned()));
     }
     if room.admit_account(nick, None).is_err() {
         return Some((

@@ -10,7 +10,7 @@ use chat_state::{command::DirectoryCommand, directory::User, ids::UserId};
 use contract::duration::Span;
 
 use crate::{
-    audit::AuditAction,
+    audit::{AuditAction, names::REJECTED},
     clients::context::CommandContext,
     close::kill_reason,
     commands::params::require_user,
@@ -77,6 +77,13 @@ fn authenticate_operator(
         cx.audit_denial(AuditAction::GrantOperator, account);
         return cx.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], text);
     }
+    if cx.room.has_outdated_config() {
+        // The latest configuration may no longer list the account.
+        cx.audit_failure(AuditAction::GrantOperator, account, REJECTED);
+        let text = "This node has not loaded the latest settings: try again in a minute, or reconnect to reach \
+                    another node";
+        return cx.fail("OPER", "TEMPORARILY_UNAVAILABLE", &[], text);
+    }
     if !cx.check_log_writable("OPER") {
         return;
     }
@@ -87,7 +94,8 @@ fn authenticate_operator(
         }
         None => {
             cx.audit_denial(AuditAction::GrantOperator, account);
-            let text = "The password has changed since you signed in: add it";
+            let text =
+                "The account's credentials have changed since you signed in: send OPER with the password";
             cx.send_numeric_with_text(numeric::ERR_PASSWDMISMATCH, &[], text);
         }
     }
@@ -163,7 +171,7 @@ pub(crate) fn handle_kline(cx: &mut CommandContext<'_>, line: &Line<'_>) {
         .filter(|(id, user)| mask_matches_user(&cx.room.replicas, &mask, *id, user))
         .map(|(user, found)| (user, found.nick.clone()))
         .collect();
-    if matched.iter().any(|(user, _)| *user == cx.identity.user) {
+    if matched.iter().any(|(user, _)| *user == cx.identity.user) || bans_own_access(cx, &mask) {
         return cx.fail("KLINE", "INVALID_MASK", &[typed], "This would ban you, too");
     }
     if !cx.check_writable("KLINE") {
@@ -210,6 +218,16 @@ fn mask_matches_user(replicas: &Replicas, mask: &str, id: UserId, user: &User) -
     let with_address = format!("{}!{}@{address}", user.nick, user.username);
     let account = replicas.directory().account_of(id).map(|account| &*account.name);
     matches_user(mask, [&*user.prefix, &with_address], account)
+}
+
+/// Returns whether a ban mask matches the address of this connection, or the account that grants the user's server
+/// operator status. Both can differ from the user's first address and own account.
+fn bans_own_access(cx: &CommandContext<'_>, mask: &str) -> bool {
+    let directory = cx.room.replicas.directory();
+    directory.user(cx.identity.user).is_some_and(|user| {
+        let prefixes = directory.prefixes_at(&user.nick, &user.username, &cx.connection().client_info.host);
+        matches_user(mask, prefixes.iter().map(String::as_str), directory.operator_account(cx.identity.user))
+    })
 }
 
 /// Converts the target of a KLINE or UNKLINE into a full ban mask. Returns `None` if the target is

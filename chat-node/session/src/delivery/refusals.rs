@@ -27,7 +27,7 @@ use crate::{
     service::Service,
     sign_in::{
         devices::reply_device_change,
-        outcome::{ACCOUNT_EXISTS, NO_SPACE_FOR_ACCOUNTS},
+        outcome::{ACCOUNT_EXISTS, NO_SPACE_FOR_ACCOUNTS, OTHER_ACCOUNT},
     },
     types::Identity,
 };
@@ -267,9 +267,7 @@ fn reply_account_refusal<Who>(
         Refusal::AccountExists | Refusal::SignInOutdated => {
             ("TEMPORARILY_UNAVAILABLE", "The account has changed, please try again")
         }
-        Refusal::OtherAccount => {
-            ("ALREADY_AUTHENTICATED", "You are signed in to another account. To use this one, connect again")
-        }
+        Refusal::OtherAccount => OTHER_ACCOUNT,
         Refusal::NotSignedIn => ("NOT_SIGNED_IN", "You are not signed in"),
         Refusal::NoSuchAccount => ("ACCOUNT_UNKNOWN", "There is no such account"),
         Refusal::AccountManaged => {
@@ -294,6 +292,7 @@ fn reply_account_refusal<Who>(
         PendingKind::SignIn(AuthMethod::Sasl) => {
             cx.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text);
         }
+        PendingKind::ServerOperator => cx.send_numeric_with_text(numeric::ERR_PASSWDMISMATCH, &[], text),
         PendingKind::Register(AuthMethod::RegisterCommand) => {
             let account = cx.client_name();
             cx.fail("REGISTER", code, &[&account], text);

@@ -30,6 +30,12 @@ impl RoomView {
         self.config.account_required && !self.config.sign_in_rules.allow.is_empty()
     }
 
+    /// Returns whether another node has loaded a later revision of the configuration. This node may then be wrong about
+    /// who has which rights.
+    pub(crate) fn has_outdated_config(&self) -> bool {
+        self.config.revision.is_some_and(|revision| revision < self.replicas.directory().settings().revision)
+    }
+
     /// Returns the hashed claims from the account's latest identity provider token, or `None` if they are
     /// missing or have expired.
     pub(super) fn unexpired_claims(&self, account: &Account) -> Option<&BTreeSet<Fact>> {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use chat_protocol::mask::account_pattern;
 use chat_state::{
     command::Command,
     directory::{AccountKind, Directory, DirectoryAction, UserAction},
@@ -15,10 +16,10 @@ use chat_state::{
 use crate::room::RoomView;
 
 /// Maximum number of changes that are retained. A reader that falls further behind checks all users. Readers catch up
-/// every second, and a room commits fewer sign-ins than this in a second.
+/// once a second, and a room commits fewer sign-ins than this in a second.
 const MAX_RETAINED_CHANGES: usize = 32_768;
 
-/// The latest users whose rights may have changed. Changes are numbered consecutively.
+/// A bounded queue of the users whose rights may have changed. The changes are numbered consecutively.
 #[derive(Default)]
 pub(crate) struct RightsChanges {
     /// The number of the first change in `users`.
@@ -75,9 +76,9 @@ impl RoomView {
         };
         let changes = &mut self.rights_changes;
         let account = match &event.kind {
-            EventKind::Settings { .. }
-            | EventKind::LevelRaised { .. }
-            | EventKind::ServerBanChanged { .. } => {
+            EventKind::Settings { .. } | EventKind::LevelRaised { .. } => return changes.record_all_users(),
+            // The mask can have wildcards. Other masks do not affect the admission of an existing session.
+            EventKind::ServerBanChanged { mask, is_banned: true } if account_pattern(mask).is_some() => {
                 return changes.record_all_users();
             }
             EventKind::Opened { user, .. }

@@ -24,6 +24,10 @@ use crate::{
 /// Error code and description for an attempt to register an account that already exists.
 pub(crate) const ACCOUNT_EXISTS: (&str, &str) = ("ACCOUNT_EXISTS", "This account exists already");
 
+/// Error code and description for an attempt to switch from one account to another.
+pub(crate) const OTHER_ACCOUNT: (&str, &str) =
+    ("ALREADY_AUTHENTICATED", "You are signed in to another account. To use this one, connect again");
+
 pub(crate) const NOT_AN_OPERATOR: &str = "This account may not become a server operator";
 
 pub(crate) const NO_SPACE_FOR_ACCOUNTS: (&str, &str) =

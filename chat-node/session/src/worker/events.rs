@@ -139,7 +139,7 @@ impl Worker {
                 self.delivery.deliver_message(&self.room, &mut self.clients, applied);
             }
             EventKind::ServerBanChanged { is_banned: true, .. } => {
-                self.clients.end_sessions_at_banned_addresses(&self.room);
+                self.clients.end_sessions_at_banned_addresses(&self.room, proposal.directory_position);
             }
             EventKind::PreferencesChanged => {
                 notify_preference_change(&self.room, &mut self.clients, proposal, requester);

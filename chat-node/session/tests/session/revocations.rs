@@ -2,8 +2,8 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_features::FeatureLevel;
-use chat_session::{ConnectionId, Framing, SettingsRevision};
-use chat_state::{leadership::Leadership, settings::Settings};
+use chat_session::{ClientInfo, ConnectionId, Framing, SettingsRevision};
+use chat_state::{command::Fingerprint, leadership::Leadership, settings::Settings};
 use contract::config::ConnectionLimits;
 
 use crate::harness::room::Room;
@@ -68,6 +68,23 @@ fn is_operator(room: &mut Room, id: ConnectionId) -> bool {
     room.run(id, &["WALLOPS :test"]).contains("WALLOPS :test")
 }
 
+/// Commits the commands that `send` causes in one entry of the directory shard. No command is checked against the effects
+/// of an earlier one before it is proposed, as if different nodes had proposed them at the same time.
+fn commit_concurrently(room: &mut Room, send: impl FnOnce(&mut Room)) {
+    room.pause_logs(true, true);
+    send(room);
+    room.pause_logs(true, false);
+    room.advance_time(DEADLINE_MS);
+}
+
+/// Loads the configuration file with the given revision.
+fn load_revision(room: &mut Room, revision: u64) {
+    room.reconfigure(|config| config.revision = Some(revision));
+    room.background_jobs
+        .set_settings(Settings { revision, ..Settings::default() }, SettingsRevision::Explicit);
+    room.advance_time(DEADLINE_MS);
+}
+
 #[test]
 fn a_demoted_operator_needs_a_new_oper_even_if_the_setting_returns() {
     for level in [FeatureLevel(5), FeatureLevel(7), FeatureLevel::SUPPORTED] {
@@ -89,9 +106,7 @@ fn a_demoted_operator_needs_a_new_oper_even_if_the_setting_returns() {
 fn only_nodes_with_the_latest_configuration_revoke_and_they_need_not_lead() {
     let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
     let set_revision = |room: &mut Room, revision| {
-        room.background_jobs
-            .set_settings(Settings { revision, ..Settings::default() }, SettingsRevision::Explicit);
-        room.advance_time(DEADLINE_MS);
+        load_revision(room, revision);
         room.run(ann, &[]).contains("MODE ann :-o")
     };
     assert!(!set_revision(&mut room, 10));
@@ -99,6 +114,123 @@ fn only_nodes_with_the_latest_configuration_revoke_and_they_need_not_lead() {
     assert!(!set_revision(&mut room, 9), "an outdated leader revoked the status");
     room.background_jobs.set_leadership(Leadership { is_leader: false, alive: None });
     assert!(set_revision(&mut room, 11), "the follower waited for the leader");
+}
+
+#[test]
+fn a_follower_revokes_for_as_long_as_the_leader_does_not() {
+    let (mut room, _) = new_room(FeatureLevel::SUPPORTED);
+    room.background_jobs.set_leadership(Leadership { is_leader: false, alive: None });
+    load_revision(&mut room, 10);
+    room.advance_time(600_000);
+    let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
+    assert!(room.run(guest, &["OPER ann correct-horse"]).contains(" 381 "));
+    room.manage_account("ann", Some("battery-staple"));
+    room.advance_time(DEADLINE_MS);
+    assert!(room.run(guest, &[]).contains("MODE guest :-o"));
+}
+
+#[test]
+fn a_node_with_an_outdated_configuration_grants_no_operator_status() {
+    let (mut room, _) = new_room(FeatureLevel::SUPPORTED);
+    let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
+    load_revision(&mut room, 10);
+    load_revision(&mut room, 9);
+    let output = room.run(guest, &["OPER ann correct-horse"]);
+    assert!(!is_operator(&mut room, guest));
+    assert!(output.contains("FAIL OPER TEMPORARILY_UNAVAILABLE"), "{output}");
+    load_revision(&mut room, 10);
+    room.run(guest, &["OPER ann correct-horse"]);
+    assert!(is_operator(&mut room, guest));
+}
+
+#[test]
+fn oper_fails_if_the_password_changes_before_it_is_committed() {
+    let (mut room, _) = new_room(FeatureLevel::SUPPORTED);
+    let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
+    commit_concurrently(&mut room, |room| {
+        room.manage_account("ann", Some("battery-staple"));
+        room.run(guest, &["OPER ann correct-horse"]);
+    });
+    let output = room.run(guest, &[]);
+    assert!(!is_operator(&mut room, guest));
+    assert!(output.contains(" 464 "), "{output}");
+}
+
+#[test]
+fn an_operators_pending_command_fails_after_a_suspension_or_ban() {
+    for (revocation, pending) in [("NS SUSPEND ben", "NS UNSUSPEND ben"), ("KLINE ~a:ben", "NS SUSPEND ann")]
+    {
+        let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+        room.reconfigure(|config| config.server_operators.push("ben".into()));
+        let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
+        assert!(room.run(guest, &["OPER ben correct-horse"]).contains(" 381 "));
+        commit_concurrently(&mut room, |room| {
+            room.run(ann, &[revocation]);
+            room.run(guest, &[pending]);
+        });
+        let output = room.run(guest, &[]);
+        assert!(output.contains(" 481 "), "{pending}: {output}");
+        assert!(!connect(&mut room, "ben", "192.0.2.3", &["PASS correct-horse"]).1.contains(" 001 "));
+        assert!(is_operator(&mut room, ann));
+    }
+}
+
+#[test]
+fn an_operator_cannot_ban_its_own_access() {
+    let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+    let (phone, _) = connect(&mut room, "ann", "192.0.2.2", &["PASS correct-horse"]);
+    let output = room.run(phone, &["KLINE 192.0.2.2"]);
+    assert!(output.contains("This would ban you, too"), "{output}");
+    room.run(ann, &["QUIT"]);
+    room.run(phone, &["QUIT"]);
+
+    // No operator would be left to remove this ban.
+    let (guest, _) = connect(&mut room, "guest", "192.0.2.3", &["PASS correct-horse"]);
+    let output = room.run(guest, &["OPER ann correct-horse", "KLINE ~a:*"]);
+    assert!(output.contains("This would ban you, too"), "{output}");
+}
+
+#[test]
+fn a_ban_ends_a_session_that_opened_while_the_ban_was_pending() {
+    let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+    commit_concurrently(&mut room, |room| {
+        connect(room, "ben", "192.0.2.2", &["PASS correct-horse"]);
+        room.run(ann, &["KLINE 192.0.2.2"]);
+    });
+    assert!(!room.run(ann, &["ISON ben"]).contains(":ben"));
+}
+
+#[test]
+fn a_dropped_account_cannot_leave_a_password_account_behind() {
+    let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
+    let issued_ms = room.now.unix_ms;
+    let (phone, _) = connect_eve(&mut room, "eve_phone", issued_ms);
+    commit_concurrently(&mut room, |room| {
+        room.run(ann, &["NS DROP eve"]);
+        room.run(phone, &["NS REGISTER battery-staple"]);
+    });
+    let (_, output) = connect(&mut room, "eve_phone", "192.0.2.5", &["PASS battery-staple"]);
+    assert!(!output.contains(" 001 "), "{output}");
+}
+
+#[test]
+fn a_removed_certificate_does_not_complete_a_sign_in() {
+    let (mut room, _) = new_room(FeatureLevel::SUPPORTED);
+    let client = ClientInfo {
+        host: "192.0.2.2".into(),
+        secure: true,
+        framing: Framing::Tcp,
+        certificate: Some(Fingerprint([7; 32])),
+        is_gateway: false,
+        must_resume: false,
+    };
+    let (owner, other) = (room.connect_as(client.clone()), room.connect_as(client));
+    room.run(owner, &["PASS correct-horse", "NICK cat", "USER u 0 * :U"]);
+    room.run(owner, &["NS REGISTER battery-staple", "NS CERT ADD"]);
+    assert!(room.run(other, &["AUTHENTICATE EXTERNAL", "AUTHENTICATE +"]).contains(" 903 "));
+    room.run(owner, &["NS CERT DEL"]);
+    let output = room.run(other, &["NICK cat", "USER u 0 * :U"]);
+    assert!(!output.contains(" 001 "), "{output}");
 }
 
 #[test]

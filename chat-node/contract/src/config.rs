@@ -39,7 +39,7 @@ pub struct NodeConfig {
     /// IRC server name, used as the source of the lines that the node sends. It must be a host name without
     /// spaces.
     pub server_name: String,
-    /// Version number of the settings that all nodes share through the log: `chat`, `resumeWindow` and
+    /// Version number of the settings on which all nodes must agree: `accounts`, `chat`, `resumeWindow` and
     /// `log.raft.tolerate`. If you set it, increase it whenever you change one of these settings. If omitted,
     /// the node numbers the changes itself.
     pub revision: Option<u64>,

@@ -127,6 +127,7 @@ fn changes_of_rights_in_a_channel() {
         (ann, "CS ACCESS #team ADD ben OP", "channel.access by ann #team ben operator; channel.rank #team ben +o"),
         (ann, "CS ACCESS #team DEL ben", "channel.access by ann #team ben none; channel.rank #team ben -o"),
         (ann, "KICK #team benny :hush", "channel.kick by ann #team ben benny"),
+        (ann, "CS ACCESS #team DEL ben", ""),
         (ann, "PART #team :hush", "channel.part by ann #team"),
         (ann, "CS ARCHIVE #team", "channel.archive by ann #team"),
         (ann, "CS DROP #team", "channel.drop by ann #team"),

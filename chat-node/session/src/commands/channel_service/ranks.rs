@@ -133,7 +133,9 @@ pub(super) fn change_access(
         }
     }
     if rank.is_none() && listed.is_none() {
-        return Err(format!("{} is not in the list.", account.name));
+        // This is not a rejection for the audit log: the web client sends DEL after each kick of a member with a rank.
+        cx.notice_from(Service::ChanServ, &format!("{} is not in the list.", account.name));
+        return Ok(());
     }
     if listed.is_none() {
         cx.charge_storage_quota(StoredItem::AccessEntry)?;

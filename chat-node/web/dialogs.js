@@ -5,6 +5,7 @@ import { memberDisplayName } from './accounts/profiles.js';
 import { h, setText } from './dom.js';
 import { fold } from './irc.js';
 import { textNodes } from './markup/message-body.js';
+import { accountNote } from './people/matching.js';
 
 export class Dialogs {
   #chat;
@@ -100,7 +101,8 @@ export class Dialogs {
       this.#chat.openMember(nick);
     };
     const displayName = memberDisplayName(state, state.buffers.get(state.active), nick);
-    setText(byId('person-title'), `${nameLabel(nick, displayName)} in ${name}`);
+    const note = accountNote({ name: nick, account: members.get(fold(nick))?.account ?? '' });
+    setText(byId('person-title'), `${nameLabel(nick, displayName)}${note && `, ${note},`} in ${name}`);
     byId('person-ranks').replaceChildren(
       choice('Write a message', write, 'primary'),
       ...this.#rankChanges(state.buffers.get(state.active), nick).map(({ text, run }) => choice(text, run)),

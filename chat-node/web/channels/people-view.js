@@ -78,7 +78,7 @@ export class PeopleView {
     const prefix = buffer.onDemand ? this.#prefix : '';
     const online = this.#onlineRows(state, prefix);
     const offline = this.#offlineRows(state, prefix);
-    reconcile(byId('people-list'), this.#rows, [...online, ...offline], (/** @type {Row} */ row) => row.build());
+    this.#replaceRows([...online, ...offline]);
     const isLoading = this.#search.isPending || buffer.onDemand?.hasFirstPage === false;
     byId('people-list').setAttribute('aria-busy', String(isLoading));
 
@@ -89,6 +89,19 @@ export class PeopleView {
     byId('open-people').hidden = buffer.kind !== 'channel';
     byId('people-search').hidden = !buffer.onDemand;
     setText(byId('people-note'), buffer.onDemand ? this.#note(buffer, online.length + offline.length > 0) : '');
+  }
+
+  /**
+   * Updates the list. If that replaces or removes the focused row, as after a change of rank, the focus stays nearby.
+   * @param {Row[]} rows
+   */
+  #replaceRows(rows) {
+    const list = byId('people-list');
+    const focusedNick = list.querySelector(':focus')?.getAttribute('data-nick');
+    reconcile(list, this.#rows, rows, (/** @type {Row} */ row) => row.build());
+    if (!focusedNick || list.contains(document.activeElement)) return;
+    const sameRow = /** @type {HTMLElement | null} */ (list.querySelector(`[data-nick="${CSS.escape(focusedNick)}"]`));
+    (sameRow ?? byId('open-invite')).focus();
   }
 
   /**

@@ -40,6 +40,11 @@ export async function play(world) {
   await ada.hasPeople(4);
 
   await mention(world, ada);
+  schmidt.send('NICK as_laptop');
+  await ada.page.click('.person[data-nick="as_laptop"]');
+  await reads(ada, '#person-title', 'Anna Schmidt (as_laptop), account aschmidt, in #team');
+  await ada.page.press('Escape');
+  schmidt.send('NICK aschmidt');
   wang.send('PRIVMSG #team :你好');
   await ada.sees('你好');
   await ada.say('/search from:王伟');

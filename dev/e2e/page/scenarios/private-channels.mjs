@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 
 import { PASSWORD, registered, signIn } from '../account.mjs';
 import { describePrivateChannel, moderate } from '../channels.mjs';
-import { isInView, reads, settle, withoutRateLimit } from '../messages.mjs';
+import { hasFocus, isInView, reads, settle, withoutRateLimit } from '../messages.mjs';
 import { review } from '../review.mjs';
 
 export const name = 'private-channels';
@@ -31,7 +31,7 @@ export async function play(world) {
   assert.equal(eve.count(/^:ada\S+ (MODE|JOIN #public)/), 0);
 
   await describePrivateChannel(ada, 'Team planning');
-  await page.click('#browse-submit');
+  await page.press('Enter');
   await ada.isIn(CHANNEL);
   await reads(ada, '.tab-name[data-key^="#"] .tab-label', 'lobby', 'Team-planning');
   await ada.say('/topic The merger');
@@ -74,6 +74,7 @@ async function changeRanks(world, ada) {
   for (const [action, sign] of [['Make operator', '@'], ['Take operator rank', ''], ['Give voice', '+']]) {
     await moderate(ada, 'ben', action);
     await hasSign(sign);
+    await hasFocus(ada, '.person[data-nick="ben"]');
     await goOffline(ben, ada);
     ben = await comeBack(world);
     await hasSign(sign);

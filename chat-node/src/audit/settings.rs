@@ -6,8 +6,9 @@ use chat_session::{AuditAction, AuditEvent};
 use contract::config::NodeConfig;
 use serde::Serialize;
 
-/// How long a node retains a change, and logs it if the node becomes the leader. Nodes read a changed file at different
-/// times, so the previous leader may never have seen the change. The value is twice the kubelet's default delay.
+/// How long a follower retains a change, to log it if it becomes the leader. Nodes read a changed file at different
+/// times, so the previous leader may never have seen the change. The value is twice the time that the kubelet takes by
+/// default to update a mounted file.
 const RETENTION_MS: u64 = 180_000;
 
 /// The changed settings that this node has not logged.
@@ -53,7 +54,7 @@ impl SettingValue {
     }
 }
 
-/// Returns the settings that decide who may sign in, who is an operator, and which hooks may post.
+/// Returns the settings that decide who may sign in and for how long, who is an operator, and which hooks may post.
 fn access_settings(config: &NodeConfig) -> BTreeSet<SettingValue> {
     let mut settings = BTreeSet::new();
     let mut add = |channel: Option<&String>, key, values: Vec<String>| {
@@ -67,10 +68,18 @@ fn access_settings(config: &NodeConfig) -> BTreeSet<SettingValue> {
     add(None, "accounts.registration", to_json([accounts.registration]));
     add(None, "accounts.required", to_json([accounts.required]));
     add(None, "accounts.guests", Vec::from_iter(accounts.guests.clone()));
+    add(None, "accounts.staySignedIn", vec![accounts.stay_signed_in.to_string()]);
     add(None, "accounts.operators", accounts.operators.clone());
     add(None, "accounts.operatorRules", to_json(&accounts.operator_rules));
     if let Some(provider) = &accounts.oidc {
         add(None, "accounts.oidc.allow", to_json(provider.allow.iter().flatten()));
+        add(None, "accounts.oidc.idClaim", Vec::from_iter(provider.id_claim.clone()));
+        add(None, "accounts.oidc.previousIssuers", provider.previous_issuers.clone());
+        add(
+            None,
+            "accounts.oidc.recheckAfter",
+            Vec::from_iter(provider.recheck_after.map(|span| span.to_string())),
+        );
         add(None, "accounts.oidc.links", to_json(provider.links.iter().flatten()));
     }
     for channel in &config.chat.channels {
@@ -85,4 +94,29 @@ fn access_settings(config: &NodeConfig) -> BTreeSet<SettingValue> {
 
 fn to_json(values: impl IntoIterator<Item: Serialize>) -> Vec<String> {
     values.into_iter().map(|value| serde_json::to_string(&value).expect("settings are plain data")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(provider_settings: &str) -> NodeConfig {
+        let accounts = format!("oidc: {{issuer: 'https://login.test', clientId: chat, {provider_settings}}}");
+        NodeConfig { accounts: serde_yaml::from_str(&accounts).unwrap(), ..NodeConfig::default() }
+    }
+
+    #[test]
+    fn a_reload_reports_which_identities_are_trusted_and_for_how_long() {
+        let mut changes = SettingChanges::new(&config("recheckAfter: 1h"));
+        changes.reload(&config("recheckAfter: 2h, idClaim: email, previousIssuers: ['https://old.test']"), 0);
+        let describe = |event: AuditEvent| format!("{} {}", event.target.unwrap(), event.detail.unwrap());
+        let expected = [
+            "accounts.oidc.recheckAfter -1h",
+            "accounts.oidc.idClaim +email",
+            "accounts.oidc.previousIssuers +https://old.test",
+            "accounts.oidc.recheckAfter +2h",
+        ];
+        assert_eq!(Vec::from_iter(changes.take_recent(0).map(describe)), expected);
+        assert_eq!(changes.take_recent(0).count(), 0);
+    }
 }

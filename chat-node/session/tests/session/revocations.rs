@@ -2,9 +2,10 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_features::FeatureLevel;
-use chat_session::{ClientInfo, ConnectionId, Framing, SettingsRevision};
+use chat_session::{ClientInfo, ConnectionId, Framing, SettingsRevision, SignInRules};
 use chat_state::{command::Fingerprint, leadership::Leadership, settings::Settings};
 use contract::config::ConnectionLimits;
+use serde_json::json;
 
 use crate::harness::room::Room;
 
@@ -43,7 +44,11 @@ fn connect(room: &mut Room, nick: &str, host: &str, credentials: &[&str]) -> (Co
 
 /// Connects as the provider's user eve, with a token that was issued at `issued_ms`.
 fn connect_eve(room: &mut Room, nick: &str, issued_ms: u64) -> (ConnectionId, String) {
-    let message = STANDARD.encode(format!("n,,\x01auth=Bearer 1/eve/iat={}\x01\x01", issued_ms / 1000));
+    connect_with_token(room, nick, &format!("1/eve/iat={}", issued_ms / 1000))
+}
+
+fn connect_with_token(room: &mut Room, nick: &str, token: &str) -> (ConnectionId, String) {
+    let message = STANDARD.encode(format!("n,,\x01auth=Bearer {token}\x01\x01"));
     connect(
         room,
         nick,
@@ -273,6 +278,23 @@ fn an_upgrade_keeps_guests_and_operators_until_their_source_ends() {
     room.advance_time(DEADLINE_MS);
     assert!(room.closed.contains_key(&guest));
     assert!(!is_operator(&mut room, ann));
+}
+
+#[test]
+fn a_guests_operator_status_expires_with_the_claims_of_its_account() {
+    let (mut room, _) = new_room(FeatureLevel::SUPPORTED);
+    let oidc = json!({"issuer": "https://login.example", "clientId": "chat", "recheckAfter": "20s"});
+    let accounts = json!({"oidc": oidc, "operatorRules": [{"claims": {"groups": ["admins"]}}]});
+    let node = serde_json::from_value(json!({"accounts": accounts})).unwrap();
+    room.reconfigure(|config| config.sign_in_rules = SignInRules::from_config(&node));
+    let (eve, _) = connect_with_token(&mut room, "eve", "1/eve/group=admins");
+    room.run(eve, &["NS PASSWD battery-staple", "QUIT"]);
+    let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
+    room.run(guest, &["OPER eve battery-staple"]);
+    room.advance_time(19_000);
+    assert!(is_operator(&mut room, guest));
+    room.advance_time(1_000 + DEADLINE_MS);
+    assert!(room.run(guest, &[]).contains("MODE guest :-o"));
 }
 
 #[test]

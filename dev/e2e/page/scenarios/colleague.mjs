@@ -161,6 +161,7 @@ const STORY = [
   ['action=session.expire target=aschmidt'],
   ['action=sign-in outcome=success account=aschmidt detail=device-token', 1],
   ['action=sign-in outcome=success account=aschmidt', 2],
+  [`action=channel.rank outcome=success channel=${CHANNEL} target=aschmidt detail=+o`],
   [`action=channel.mode outcome=success account=aschmidt nick=${IRSSI_NICK} detail=+t`, 2],
   ['action=operator.grant outcome=success account=maria', 0],
   ['action=account.suspend outcome=success account=maria operator=maria target=aschmidt', 0],

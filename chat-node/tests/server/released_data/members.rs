@@ -114,12 +114,16 @@ pub(super) fn register_account(client: &mut ResumableClient) {
     client.send_and_wait(&format!("REGISTER * * {PASSWORD}"), "REGISTER SUCCESS");
 }
 
-/// Sends OPER until it succeeds, which it does once the node has read the managed accounts.
 pub(super) fn become_server_operator(client: &mut ResumableClient) {
+    repeat_oper(|command, replies| client.send_and_wait_any(command, replies));
+}
+
+/// Sends OPER until it succeeds, which it does once the node has read the managed accounts. `request` sends a command,
+/// and returns the first line that contains one of the given replies.
+pub(super) fn repeat_oper(mut request: impl FnMut(&str, &[&str]) -> String) {
     fixtures::wait_until("the node accepts OPER", || {
-        let is_accepted = client
-            .send_and_wait_any(&format!("OPER {MANAGED} {PASSWORD}"), &[" 381 ", " 491 "])
-            .contains(" 381 ");
+        let is_accepted =
+            request(&format!("OPER {MANAGED} {PASSWORD}"), &[" 381 ", " 491 "]).contains(" 381 ");
         if !is_accepted {
             thread::sleep(Duration::from_millis(100));
         }

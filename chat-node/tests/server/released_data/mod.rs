@@ -77,9 +77,23 @@ fn features_of(sample: &Path) -> Features {
     Features::of_version(&version.to_string_lossy())
 }
 
+/// The feature level at which a sample is opened.
+#[derive(Clone, Copy, PartialEq)]
+enum Level {
+    /// Level 7, at which all replies are those of the recording.
+    Held,
+    /// The latest level. From level 8 on, the guest bob must send OPER again, because the samples do not record which
+    /// account made him a server operator.
+    Latest,
+}
+
 /// Opens each sample of `kind` in a new room, replays the recorded commands, and compares the replies with
 /// the recording.
 fn check_samples<R: SampleRoom>(kind: &str, room: impl Fn(NodeBinary) -> R) {
+    check_samples_at(Level::Latest, kind, room);
+}
+
+fn check_samples_at<R: SampleRoom>(level: Level, kind: &str, room: impl Fn(NodeBinary) -> R) {
     let is_restored = [BACKUP, ENCRYPTED_BACKUP, ARCHIVE, ENCRYPTED_ARCHIVE].contains(&kind);
     let provider = SampleProvider::start();
     for sample in samples_of(kind) {
@@ -87,14 +101,22 @@ fn check_samples<R: SampleRoom>(kind: &str, room: impl Fn(NodeBinary) -> R) {
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
         let storage = FileStorage::of_sample(&sample);
         let mut room = room(provider.proxied_binary());
-        let settings = scenario::settings(features, &provider, &storage);
+        let mut settings = scenario::settings(features, &provider, &storage);
+        if level == Level::Held {
+            settings += "featureLevel: 7\n";
+        }
         if is_restored {
             room.restore_backup(&sample, &settings);
         } else {
             room.restore(&sample);
         }
         let addresses = room.start(&settings);
-        let answered = recordings::record_replies(&addresses, &recordings::parse_queries(&expected));
+        let new_operator = (level == Level::Latest && features >= Features::Accounts).then_some("bob");
+        let answered =
+            recordings::record_replies(&addresses, &recordings::parse_queries(&expected), new_operator);
+        let [expected, answered] = [expected, answered].map(|recording| {
+            if new_operator.is_some() { hide_operator_flag_from_ann(&recording) } else { recording }
+        });
         let (expected, answered) = (parse_exchanges(&expected), parse_exchanges(&answered));
         assert_eq!(expected.len(), answered.len(), "{}", sample.display());
         let is_compatible =
@@ -121,6 +143,14 @@ fn check_samples<R: SampleRoom>(kind: &str, room: impl Fn(NodeBinary) -> R) {
             check_level_7_data(room.first_node(), &provider, 2);
         }
     }
+}
+
+/// Removes bob's server operator flag from the WHO replies to ann, who asks while the level is being raised.
+fn hide_operator_flag_from_ann(recording: &str) -> String {
+    let hide = |line: &str| {
+        if line.starts_with("ann< ") { line.replace(" bob H*", " bob H") } else { line.to_owned() }
+    };
+    recording.lines().map(hide).collect::<Vec<_>>().join("\n")
 }
 
 /// Checks the data of feature level 6 that the scenario wrote on its first `days`.
@@ -215,6 +245,12 @@ fn contains_recorded_lines(recorded: &Exchange<'_>, current: &Exchange<'_>) -> b
 #[test]
 fn data_of_a_released_local_node_is_complete() {
     check_samples("local", LocalRoom::new);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_room_that_holds_level_7_keeps_the_server_operators_of_released_data() {
+    check_samples_at(Level::Held, "local", LocalRoom::new);
 }
 
 #[test]
@@ -449,7 +485,8 @@ fn make_sample(sample: &Path, room: &mut dyn SampleRoom, features: Features, pro
     // Record the replies from the restored sample, because that is how later versions open it.
     room.restore(sample);
     let addresses = room.start(&settings);
-    let answered = recordings::record_replies(&addresses, &recordings::build_queries(&[ann, bob], features));
+    let answered =
+        recordings::record_replies(&addresses, &recordings::build_queries(&[ann, bob], features), None);
     if features >= Features::Devices {
         fs::write(sample.with_extension("tokens"), &tokens).expect("written");
     }

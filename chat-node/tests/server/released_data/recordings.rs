@@ -5,7 +5,7 @@
 
 use std::{fmt::Write, net::SocketAddr};
 
-use super::{resumable_client::Session, scenario::Features};
+use super::{members, resumable_client::Session, scenario::Features};
 use crate::client::Client;
 
 /// A query, as the nick of a client and the line that the client sends.
@@ -71,7 +71,13 @@ pub(super) fn parse_queries(file: &str) -> Vec<Query> {
 }
 
 /// Sends the queries, on one connection per nick, and returns a recording of the queries and replies.
-pub(super) fn record_replies(addresses: &[SocketAddr], questions: &[Query]) -> String {
+///
+/// The client with the nick `new_operator` sends OPER after its resume, which is not recorded.
+pub(super) fn record_replies(
+    addresses: &[SocketAddr],
+    questions: &[Query],
+    new_operator: Option<&str>,
+) -> String {
     let mut file = String::new();
     let mut addresses = addresses.iter().cycle();
     let mut asking: Option<(&str, Client)> = None;
@@ -103,6 +109,14 @@ pub(super) fn record_replies(addresses: &[SocketAddr], questions: &[Query]) -> S
             if let Some(answer) = comparable_part(&answer) {
                 writeln!(file, "{nick}< {answer}").expect("writing to memory does not fail");
             }
+        }
+        if line == "CAP END" && new_operator == Some(nick) {
+            members::repeat_oper(|command, replies| {
+                client.send(command);
+                client.wait_any(replies)
+            });
+            client.send("PING answered");
+            client.wait("PONG");
         }
     }
     file

@@ -13,13 +13,14 @@ use anyhow::{Result, anyhow, bail};
 use tokio::{
     sync::watch,
     task::JoinHandle,
-    time::{Instant, Interval, interval_at, sleep},
+    time::{Instant, Interval, interval_at, sleep, sleep_until},
 };
 
 use crate::{
     endpoints::{Endpoint, Endpoints},
     irc::{Connection, ReceivedLine},
-    record::{ClientRecord, ConnectionRecord, SeenMessage},
+    record::{ClientRecord, ConnectionRecord, SeenMessage, message_number},
+    schedule::Schedule,
     session::{Session, SessionUpdate, push_line},
     transcript::Transcript,
 };
@@ -56,6 +57,9 @@ pub struct ClientBehavior {
     /// Whether the client resumes its session after a disconnect. Such a client also adds a `chatroom.dev/id`
     /// tag to each message, for deduplication.
     pub resumes: bool,
+    /// Whether the client keeps its message rate regardless of the server. It then sends the messages that became
+    /// due during an outage as soon as it can. Other clients skip those messages.
+    pub is_open_loop: bool,
 }
 
 /// Handle to a test client that runs in a background task. Dropping the handle aborts the task.
@@ -109,10 +113,17 @@ impl Client {
     }
 
     /// Pauses or unpauses the sending of new messages. A paused client still reads, reconnects and resends.
+    ///
+    /// A pause ends the schedule of an open-loop writer permanently. The writer still sends the messages that are due.
     pub fn set_paused(&self, paused: bool) {
-        // A requested pause must not be measured as an outage of the room.
-        self.with_record(|record| record.last_acknowledged_at = None);
         self.paused.send_replace(paused);
+        self.with_record(|record| {
+            // A requested pause must not be measured as an outage of the room.
+            record.last_acknowledged_at = None;
+            if paused && let Some(schedule) = &mut record.schedule {
+                schedule.end_at(Instant::now().into_std());
+            }
+        });
     }
 
     /// Makes the client close its connection and connect to the next endpoint.
@@ -201,13 +212,17 @@ impl ClientTask {
         }
     }
 
-    /// Returns an interval timer with a start offset derived from the client's name, so that clients do not
-    /// all tick at once.
-    fn staggered_interval(&self, period: Duration) -> Interval {
+    /// Returns a time within the next `period` that is derived from the client's name, so that clients do not
+    /// all act at once.
+    fn staggered_start(&self, period: Duration) -> Instant {
         let mut hasher = DefaultHasher::new();
         self.session.name.hash(&mut hasher);
         let phase = (hasher.finish() % 1_000) as f64 / 1_000.0;
-        interval_at(Instant::now() + period.mul_f64(phase), period)
+        Instant::now() + period.mul_f64(phase)
+    }
+
+    fn staggered_interval(&self, period: Duration) -> Interval {
+        interval_at(self.staggered_start(period), period)
     }
 
     fn with_record<T>(&self, change: impl FnOnce(&mut ClientRecord) -> T) -> T {
@@ -261,7 +276,9 @@ impl ClientTask {
         }
         let pace = self.behavior.send_interval.unwrap_or(Duration::from_secs(3600));
         let (mut sends, mut pings) = (self.staggered_interval(pace), self.staggered_interval(PING_INTERVAL));
+        let sends_on_ticks = self.behavior.send_interval.is_some() && !self.behavior.is_open_loop;
         loop {
+            let scheduled_send = self.next_scheduled_send(&state);
             state.output.lines().for_each(|line| self.note(format_args!("> {line}")));
             connection.write(&std::mem::take(&mut state.output)).await?;
             tokio::select! {
@@ -278,7 +295,10 @@ impl ClientTask {
                         push_line(&mut state.output, format_args!("PING :still there"));
                     }
                 }
-                _ = sends.tick(), if state.ready && self.behavior.send_interval.is_some() => self.send_next(&mut state),
+                _ = sends.tick(), if state.ready && sends_on_ticks => self.send_next(&mut state),
+                () = sleep_until(scheduled_send.unwrap_or_else(Instant::now)), if scheduled_send.is_some() => {
+                    self.send_next(&mut state);
+                }
                 requested = self.requested.changed() => {
                     if requested.is_ok() && *self.requested.borrow() == ClientRequest::Quit {
                         connection.send("QUIT :Goodbye").await?;
@@ -290,6 +310,22 @@ impl ClientTask {
                     return Err(requested.map_or_else(Into::into, |()| anyhow!("a reconnect was requested")));
                 }
             }
+        }
+    }
+
+    /// Returns the time at which an open-loop writer sends or retries its next message. Returns `None` while the
+    /// writer waits for the server, and for all other clients.
+    fn next_scheduled_send(&self, state: &ConnectionState) -> Option<Instant> {
+        if !self.behavior.is_open_loop || !state.ready {
+            return None;
+        }
+        match state.retry {
+            Some(Retry::At(time)) => Some(time),
+            Some(Retry::Sent) => None,
+            None => self.with_record(|record| {
+                let due = record.schedule?.due_time(self.next_id)?;
+                (record.pending().len() < MAX_IN_FLIGHT).then(|| due.into())
+            }),
         }
     }
 
@@ -305,7 +341,12 @@ impl ClientTask {
                 None => state.retry = None,
             }
         }
-        if *self.is_paused.borrow() || self.with_record(|record| record.pending().len()) >= MAX_IN_FLIGHT {
+        let may_send = if self.behavior.is_open_loop {
+            self.next_scheduled_send(state).is_some_and(|due| due <= Instant::now())
+        } else {
+            !*self.is_paused.borrow() && self.with_record(|record| record.pending().len()) < MAX_IN_FLIGHT
+        };
+        if !may_send {
             return;
         }
         let id = self.next_id;
@@ -389,9 +430,22 @@ impl ClientTask {
             state.ready = true;
             let connection_record =
                 ConnectionRecord { pod: state.pod.clone(), close_reason: None, closed_on_request: false };
-            self.with_record(|record| record.connection_records.push(connection_record));
+            self.with_record(|record| {
+                record.connection_records.push(connection_record);
+                if record.joined_at.is_none() {
+                    record.joined_at = Some(Instant::now().into_std());
+                    record.schedule = self.new_schedule();
+                }
+            });
             self.resend_pending(state);
         }
+    }
+
+    /// Returns a schedule that starts now, if the client is an open-loop writer and is not paused.
+    fn new_schedule(&self) -> Option<Schedule> {
+        let interval = self.behavior.send_interval?;
+        let follows_schedule = self.behavior.is_open_loop && !*self.is_paused.borrow();
+        follows_schedule.then(|| Schedule::new(self.staggered_start(interval).into_std(), interval))
     }
 
     fn resend_pending(&self, state: &mut ConnectionState) {
@@ -432,7 +486,7 @@ impl ClientTask {
         let own = if self.behavior.resumes {
             received.tags.get("chatroom.dev/id").and_then(|id| id.parse().ok())
         } else if sender == self.session.name {
-            text.rsplit(' ').next().and_then(|number| number.parse().ok())
+            message_number(&text)
         } else {
             None
         };
@@ -457,7 +511,11 @@ mod tests {
     async fn a_refused_message_is_repeated_once_for_each_refusal() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoints = Endpoints::fixed(vec![listener.local_addr().unwrap()]);
-        let behavior = ClientBehavior { send_interval: Some(Duration::from_millis(10)), resumes: true };
+        let behavior = ClientBehavior {
+            send_interval: Some(Duration::from_millis(10)),
+            resumes: true,
+            is_open_loop: false,
+        };
         let _client = Client::start("ann", "#a", endpoints, behavior, Transcript::default());
         let serving = async {
             let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
@@ -483,7 +541,7 @@ mod tests {
     async fn clients_that_are_connecting_leave_too() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoints = Endpoints::fixed(vec![listener.local_addr().unwrap()]);
-        let behavior = ClientBehavior { send_interval: None, resumes: false };
+        let behavior = ClientBehavior { send_interval: None, resumes: false, is_open_loop: false };
         let start = |n: u32| {
             Client::start(&format!("c{n}"), "#a", endpoints.clone(), behavior, Transcript::default())
         };

@@ -88,13 +88,13 @@ impl ClientGroup {
             "reader",
             readers,
             &endpoints,
-            ClientBehavior { send_interval: None, resumes: true },
+            ClientBehavior { send_interval: None, resumes: true, is_open_loop: false },
         );
         group.add_clients(
             "writer",
             writers,
             &endpoints,
-            ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true },
+            ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true, is_open_loop: false },
         );
         group.wait_progress(FIRST_ACK_TIMEOUT).await?;
         Ok(group)
@@ -284,12 +284,9 @@ impl ClientGroup {
         self.clients.iter().map(Client::record).collect()
     }
 
-    /// Returns the send-to-acknowledgement latencies of recent messages that were acknowledged at or after
-    /// `since`.
-    pub fn latencies_since(&self, since: std::time::Instant) -> Vec<Duration> {
-        let latencies =
-            |client: &Client| client.with_record(|record| record.latencies_since(since).collect::<Vec<_>>());
-        self.clients.iter().flat_map(latencies).collect()
+    /// Returns the clients in the order in which they were added.
+    pub fn clients(&self) -> &[Client] {
+        &self.clients
     }
 
     /// Returns the total number of reconnects of all clients, excluding those that the test requested.
@@ -358,12 +355,8 @@ impl ClientGroup {
 
     /// Returns the names of the clients that are currently connected.
     pub fn connected_clients(&self) -> BTreeSet<String> {
-        let name = |client: &Client| {
-            client.with_record(|record| {
-                let last = record.connection_records.last()?;
-                last.close_reason.is_none().then(|| record.name.clone())
-            })
-        };
+        let name =
+            |client: &Client| client.with_record(|record| record.is_connected().then(|| record.name.clone()));
         self.clients.iter().filter_map(name).collect()
     }
 

@@ -3,6 +3,7 @@
 //! - A [`group::ClientGroup`] exchanges messages in a channel while chat nodes start, stop and fail.
 //! - Each client keeps a [`record::ClientRecord`] of what it sent and received.
 //! - [`checkers`] compares the records with the channel's [`history`].
+//! - [`delivery`] determines the outcome of each message of an open-loop writer.
 //! - A [`load_client::LoadClient`] is a lightweight client for load tests, which keeps no record.
 //! - [`sequence`] detects lost, duplicated and reordered messages for both kinds of client, and for the
 //!   benchmarks.
@@ -11,6 +12,7 @@
 
 pub mod checkers;
 pub mod client;
+pub mod delivery;
 pub mod endpoints;
 pub mod feature_level;
 pub mod flood;
@@ -19,6 +21,7 @@ pub mod history;
 pub mod irc;
 pub mod load_client;
 pub mod record;
+mod schedule;
 pub mod sequence;
 pub mod server_time;
 mod session;

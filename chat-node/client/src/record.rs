@@ -5,12 +5,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::schedule::Schedule;
+
 /// A message as a client received it, live or from the channel's history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SeenMessage {
     pub msgid: String,
     pub sender: String,
     pub text: String,
+}
+
+/// Returns the message number with which a test client ends the text of each message.
+pub(crate) fn message_number(text: &str) -> Option<u64> {
+    text.rsplit(' ').next()?.parse().ok()
 }
 
 /// A record of one client connection, from when the client was ready to send until the connection closed.
@@ -65,6 +72,10 @@ pub struct ClientRecord {
     /// Errors encountered since the last acknowledgement.
     pub(crate) errors_since_ack: Vec<String>,
     pub(crate) times: BTreeMap<u64, MessageTimes>,
+    /// Time at which the client first joined its channel. It must receive all messages that are sent later.
+    pub(crate) joined_at: Option<Instant>,
+    /// The schedule of an open-loop writer, once the writer has joined its channel.
+    pub(crate) schedule: Option<Schedule>,
     /// Time of the last acknowledgement. Pausing the client resets it to `None` until the next message is
     /// sent.
     pub(crate) last_acknowledged_at: Option<Instant>,
@@ -75,6 +86,14 @@ pub struct ClientRecord {
 pub(crate) struct MessageTimes {
     pub(crate) sent: Instant,
     pub(crate) acknowledged: Option<Instant>,
+}
+
+/// A message of an open-loop writer that is due, whether or not the writer has been able to send it.
+#[derive(Clone, Copy, Debug)]
+pub struct DueMessage {
+    pub id: u64,
+    pub due: Instant,
+    pub acknowledged: Option<Instant>,
 }
 
 impl ClientRecord {
@@ -102,14 +121,17 @@ impl ClientRecord {
         self.acknowledged.insert(id, msgid.to_owned());
     }
 
-    /// Returns the send-to-acknowledgement latencies of recent messages that were acknowledged at or after
-    /// `since`.
-    pub fn latencies_since(&self, since: Instant) -> impl Iterator<Item = Duration> {
-        let recent = self.times.values().rev().take(MAX_SCANNED_MESSAGES);
-        recent.filter_map(move |times| {
-            let acknowledged = times.acknowledged.filter(|at| *at >= since)?;
-            Some(acknowledged - times.sent)
+    /// Returns the messages of an open-loop writer that were due by `now`, starting with the number `first_id`.
+    pub fn due_messages(&self, first_id: u64, now: Instant) -> impl Iterator<Item = DueMessage> {
+        (first_id..=u64::MAX).map_while(move |id| {
+            let due = self.schedule?.due_time(id).filter(|due| *due <= now)?;
+            let acknowledged = self.times.get(&id).and_then(|times| times.acknowledged);
+            Some(DueMessage { id, due, acknowledged })
         })
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.connection_records.last().is_some_and(|connection| connection.close_reason.is_none())
     }
 
     /// Returns the number and text of each message that is still waiting for an acknowledgement, oldest
@@ -174,6 +196,6 @@ impl ClientRecord {
 
 /// Maximum number of errors recorded between two acknowledgements.
 const MAX_ERRORS_BETWEEN_ACKS: usize = 16;
-/// Number of most recently sent messages to examine when collecting latencies or unacknowledged messages. It
+/// Number of most recently sent messages to examine when collecting unacknowledged messages. It
 /// is larger than the number of messages that a client can have in flight.
 const MAX_SCANNED_MESSAGES: usize = 64;

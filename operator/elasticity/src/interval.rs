@@ -27,17 +27,14 @@ pub struct IntervalStats {
     pub max_connected: u32,
     pub max_waiting: u32,
     pub mean_waiting: f64,
-    #[serde(default, skip_serializing_if = "MinMeanMax::is_zero")]
-    pub p99_ms: MinMeanMax,
+    /// `None` if no sample of the interval has messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p99_ms: Option<MinMeanMax>,
 }
 
 impl MinMeanMax {
     fn constant(value: f64) -> Self {
         Self { min: value, mean: value, max: value }
-    }
-
-    fn is_zero(&self) -> bool {
-        self.max == 0.0
     }
 
     /// Merges `other` into `self`. `other_share` is the fraction of the combined time that `other` covers.
@@ -60,7 +57,7 @@ impl IntervalStats {
             max_connected: totals.connected,
             max_waiting: totals.waiting(),
             mean_waiting: totals.waiting().into(),
-            p99_ms: MinMeanMax::constant(totals.p99_ms),
+            p99_ms: totals.p99_ms.map(MinMeanMax::constant),
         }
     }
 
@@ -76,6 +73,9 @@ impl IntervalStats {
         self.max_connected = self.max_connected.max(next.max_connected);
         self.max_waiting = self.max_waiting.max(next.max_waiting);
         self.mean_waiting += (next.mean_waiting - self.mean_waiting) * next_share;
-        self.p99_ms.merge(&next.p99_ms, next_share);
+        match (&mut self.p99_ms, &next.p99_ms) {
+            (Some(own), Some(other)) => own.merge(other, next_share),
+            (own, other) => *own = own.or(*other),
+        }
     }
 }

@@ -10,6 +10,7 @@
 //! - Shared by real and simulated runs: samples and scaling decisions (`sample.rs`, `decision.rs`,
 //!   `interval.rs`, `recorder.rs`), the metrics computed from them (`metrics.rs`, `forecast_error.rs`,
 //!   `window.rs`), and confidence intervals for comparing runs (`statistics.rs`).
+//! - Metrics that only real runs have: of messages (`messages.rs`), and of CPU and memory (`usage.rs`).
 
 pub mod controller;
 pub mod decision;
@@ -18,6 +19,7 @@ mod forecast_error;
 pub mod hindsight;
 pub mod hpa;
 pub mod interval;
+pub mod messages;
 pub mod metrics;
 pub mod operator_model;
 pub mod recorder;
@@ -27,6 +29,7 @@ pub mod sample;
 pub mod simulation;
 pub mod start_time;
 pub mod statistics;
+pub mod usage;
 pub mod window;
 
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};

@@ -4,7 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     forecast_error::ForecastError,
+    messages::{MessageAccumulator, MessageSummary},
+    recorder::StartTimeTracker,
     sample::{Node, Totals},
+    statistics::median,
+    usage::{UsageAccumulator, UsageSummary},
 };
 
 /// Minimum value of Jain's fairness index at which clients count as evenly distributed across nodes.
@@ -82,9 +86,14 @@ pub struct Summary {
     pub node_minutes: f64,
     /// Average number of reconnects per client per hour, including reconnects caused by rebalancing.
     pub reconnects_per_client_hour: f64,
-    /// Typical p99 latency of message acknowledgements, in milliseconds: the median of the per-second p99
-    /// values.
-    pub p99_ms: f64,
+    #[serde(flatten)]
+    pub messages: MessageSummary,
+    #[serde(flatten)]
+    pub usage: UsageSummary,
+    /// Median time from a scale-up until its new nodes were serving. `None` if no scale-up completed, and in older
+    /// result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scale_up_seconds: Option<f64>,
     /// Longest continuous period of load imbalance, in seconds.
     ///
     /// The load counts as imbalanced while Jain's fairness index of the nodes' client counts is below 0.95.
@@ -127,7 +136,9 @@ pub(crate) struct MetricsAccumulator {
     peak_nodes: u32,
     replicas: Option<u32>,
     actions: u32,
-    p99: Vec<f64>,
+    pub(crate) messages: MessageAccumulator,
+    pub(crate) usage: UsageAccumulator,
+    scale_ups: StartTimeTracker,
     slo_missed_seconds: f64,
     max_connections_within_slo: u32,
     serving: Option<u32>,
@@ -183,7 +194,7 @@ impl MetricsAccumulator {
         self.node_seconds += f64::from(totals.running) * step;
         self.peak_nodes = self.peak_nodes.max(totals.running);
         self.actions += u32::from(self.replicas.replace(replicas).is_some_and(|before| before != replicas));
-        self.p99.extend(Some(totals.p99_ms).filter(|delay| *delay > 0.0));
+        self.scale_ups.record(totals);
         self.forecast_error.add_sample(totals);
         if !config.has_slo {
             return;
@@ -222,7 +233,7 @@ impl MetricsAccumulator {
         let of_time = |part: f64| ratio(100.0 * part, self.duration);
         let connected_client_seconds = self.client_seconds - self.waiting_client_seconds;
         let capacity_seconds = self.node_seconds * f64::from(config.capacity);
-        self.p99.sort_by(f64::total_cmp);
+        self.scale_ups.measured.sort_by(f64::total_cmp);
         Summary {
             waiting_percent: ratio(100.0 * self.waiting_client_seconds, self.client_seconds),
             under_percent: of_time(self.under_provisioned.total),
@@ -240,7 +251,9 @@ impl MetricsAccumulator {
             utilisation_percent: Some(ratio(100.0 * connected_client_seconds, capacity_seconds)),
             node_minutes: self.node_seconds / 60.0,
             reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.client_seconds),
-            p99_ms: self.p99.get(self.p99.len() / 2).copied().unwrap_or_default(),
+            messages: self.messages.summary(),
+            usage: self.usage.summary(),
+            scale_up_seconds: median(&self.scale_ups.measured),
             longest_uneven_seconds: self.imbalanced.longest,
             slo: config.has_slo.then(|| SloSummary {
                 missed_percent: of_time(self.slo_missed_seconds),
@@ -259,7 +272,15 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn totals(seconds: f64, clients: u32, connected: u32, serving: u32) -> Totals {
-        Totals { seconds, clients, connected, serving, running: serving, p99_ms: 2.0, ..Totals::default() }
+        Totals {
+            seconds,
+            clients,
+            connected,
+            serving,
+            running: serving,
+            p99_ms: Some(2.0),
+            ..Totals::default()
+        }
     }
 
     fn node(connections: u32, serves: bool) -> Node {
@@ -310,7 +331,10 @@ pub(crate) mod tests {
             utilisation_percent: Some(100.0 * 90.0 / 170.0),
             node_minutes: 17.0 / 60.0,
             reconnects_per_client_hour: 180.0,
-            p99_ms: 2.0,
+            messages: MessageSummary::default(),
+            usage: UsageSummary::default(),
+            // The second node serves after one second, and the third after four.
+            scale_up_seconds: Some(2.5),
             longest_uneven_seconds: 0.0,
             slo: None,
         };
@@ -346,7 +370,7 @@ pub(crate) mod tests {
 
     #[test]
     fn slow_messages_and_waiting_clients_miss_the_slo() {
-        let slow = Totals { p99_ms: 150.0, ..totals(4.0, 30, 30, 3) };
+        let slow = Totals { p99_ms: Some(150.0), ..totals(4.0, 30, 30, 3) };
         let expected = SloSummary {
             missed_percent: 100.0 * 3.0 / 8.0,
             max_connections_within_slo: 15,
@@ -361,7 +385,7 @@ pub(crate) mod tests {
 
     #[test]
     fn latency_right_after_a_scale_up_does_not_count_as_a_miss_with_enough_nodes() {
-        let late = |seconds, connected| Totals { p99_ms: 900.0, ..totals(seconds, 60, connected, 2) };
+        let late = |seconds, connected| Totals { p99_ms: Some(900.0), ..totals(seconds, 60, connected, 2) };
         let samples = [
             totals(1.0, 60, 40, 1),
             late(2.0, 40),

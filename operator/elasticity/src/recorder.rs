@@ -8,8 +8,10 @@ use std::{collections::VecDeque, sync::Arc};
 use crate::{
     decision::RecordedDecision,
     interval::IntervalStats,
+    messages::MessageOutcome,
     metrics::{MetricsConfig, Summary},
     sample::{Node, Sample, Totals},
+    usage::RoomUsage,
     window::{TimeWindow, WindowAccumulator, WindowSummary},
 };
 
@@ -145,6 +147,23 @@ impl Recorder {
             window.add_reconnects(new_reconnects);
         }
         self.reconnects = self.reconnects.max(total);
+    }
+
+    /// Records the resources that the room used since the previous sample, or `None` if the measurement failed.
+    ///
+    /// In a real run, call this after each [`Self::record`].
+    pub fn record_usage(&mut self, usage: Option<RoomUsage>) {
+        for window in self.accumulators() {
+            window.add_usage(usage);
+        }
+    }
+
+    /// Records all messages of one writer, in the order of sending. Call this after the last [`Self::record`].
+    pub fn record_messages(&mut self, messages: &[MessageOutcome]) {
+        let end_seconds = self.latest_sample_seconds;
+        for window in self.accumulators() {
+            window.add_messages(messages, end_seconds);
+        }
     }
 
     /// Records a scaling decision. A decision that leaves the replica count unchanged is ignored.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::interval::IntervalStats;
+use crate::{interval::IntervalStats, messages::zero_as_none};
 
 /// Room-wide measurements for the interval since the previous sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,13 +19,16 @@ pub struct Totals {
     pub serving: u32,
     /// Number of running nodes, including nodes that are not serving yet.
     pub running: u32,
-    /// Median acknowledgement latency in milliseconds, or 0 if no message was acknowledged.
-    pub p50_ms: f64,
-    /// 99th percentile of acknowledgement latency in milliseconds, or 0 if no message was acknowledged.
-    pub p99_ms: f64,
-    /// CPU usage of the load generator process, in cores.
-    #[serde(default)]
-    pub clients_cpu: f64,
+    /// Median latency in milliseconds, of the messages that were acknowledged in the interval or are still waiting.
+    /// A waiting message counts with its age. `None` if there are no such messages.
+    #[serde(deserialize_with = "zero_as_none")]
+    pub p50_ms: Option<f64>,
+    /// 99th percentile of the same latencies.
+    #[serde(deserialize_with = "zero_as_none")]
+    pub p99_ms: Option<f64>,
+    /// CPU usage of the load generator process, in cores. `None` in a simulation.
+    #[serde(default, deserialize_with = "zero_as_none")]
+    pub clients_cpu: Option<f64>,
 }
 
 /// A stored sample. In a downsampled series, it is the worst sample of its interval.
@@ -75,6 +78,6 @@ impl Totals {
     }
 
     pub(crate) fn is_slower_than(&self, within_ms: Option<u32>) -> bool {
-        within_ms.is_some_and(|within| self.p99_ms > f64::from(within))
+        within_ms.zip(self.p99_ms).is_some_and(|(within, p99_ms)| p99_ms > f64::from(within))
     }
 }

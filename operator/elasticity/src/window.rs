@@ -3,8 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    messages::MessageOutcome,
     metrics::{MetricsAccumulator, MetricsConfig, Summary},
     sample::{Node, Totals},
+    usage::RoomUsage,
 };
 
 /// A part of a run. Times are in seconds since the start of the run.
@@ -37,6 +39,10 @@ impl TimeWindow {
     pub fn contains_sample(&self, seconds: f64) -> bool {
         let end = seconds.round() as u64;
         end > self.from_seconds && self.to_seconds.is_none_or(|to| end <= to)
+    }
+
+    fn contains_time(&self, seconds: f64) -> bool {
+        seconds >= self.from_seconds as f64 && self.to_seconds.is_none_or(|to| seconds < to as f64)
     }
 }
 
@@ -80,6 +86,18 @@ impl WindowAccumulator {
         if self.contains_latest_sample {
             self.metrics.add_forecast(forecast);
         }
+    }
+
+    /// Adds the resources that were used during the latest sample.
+    pub(crate) fn add_usage(&mut self, usage: Option<RoomUsage>) {
+        if self.contains_latest_sample {
+            self.metrics.usage.add(usage);
+        }
+    }
+
+    /// Adds those messages of a writer that were due within the window. `end_seconds` is the end of the run.
+    pub(crate) fn add_messages(&mut self, messages: &[MessageOutcome], end_seconds: f64) {
+        self.metrics.messages.add_writer(messages, end_seconds, |due| self.window.contains_time(due));
     }
 
     pub(crate) fn into_summary(self) -> Summary {

@@ -107,6 +107,7 @@ pub(super) fn experiment_pod_rules() -> Vec<PolicyRule> {
         rule("autoscaling", &["horizontalpodautoscalers"], &["get", "create"]),
         rule("batch", &["jobs"], &["get"]),
         rule("", &["pods"], &["list", "delete"]),
+        rule("metrics.k8s.io", &["pods"], &["list"]),
         rule("", &["configmaps"], &["create", "patch"]),
     ]
 }

@@ -95,9 +95,10 @@ impl Workload {
                 &format!("reader{n}-"),
                 READERS_PER_CHANNEL,
                 &endpoints,
-                ClientBehavior { send_interval: None, resumes: true },
+                ClientBehavior { send_interval: None, resumes: true, is_open_loop: false },
             );
-            let writer = ClientBehavior { send_interval: Some(send_interval), resumes: true };
+            let writer =
+                ClientBehavior { send_interval: Some(send_interval), resumes: true, is_open_loop: false };
             group.add_clients(&format!("writer{n}-"), nodes.len(), &endpoints, writer);
             groups.push(group);
         }

@@ -29,7 +29,7 @@ spec:
 const CLIENTS: usize = 65;
 /// Number of nodes that [`CLIENTS`] need, at 20 connections per node.
 const NEEDED_NODES: u64 = 4;
-const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
+const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true, is_open_loop: false };
 
 const OUTAGE: Duration = Duration::from_mins(2);
 /// The room's `scaleDownAfter`. A newly started autoscaler also does not scale down for this time.

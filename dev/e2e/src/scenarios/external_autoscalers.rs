@@ -46,7 +46,12 @@ pub(super) async fn keda_scales_by_connections(world: &mut World) -> Result<Stri
     room.wait_nodes(2, WAIT_TIMEOUT).await?;
     let endpoints = watch_ready_endpoints(&cluster, NAMESPACE, NAME);
     let mut crowd = ClientGroup::start(endpoints.clone(), 2, 2).await?;
-    crowd.add_clients("crowd", 36, &endpoints, ClientBehavior { send_interval: None, resumes: true });
+    crowd.add_clients(
+        "crowd",
+        36,
+        &endpoints,
+        ClientBehavior { send_interval: None, resumes: true, is_open_loop: false },
+    );
     room.wait_nodes(4, WAIT_TIMEOUT).await?;
     let found = crowd.check(WAIT_TIMEOUT).await?;
     crowd.quit(WAIT_TIMEOUT).await?;

@@ -5,7 +5,12 @@ use std::{fs, path::Path};
 
 use released::json_values;
 
-use super::{report::html, results::Results, simulation::tests::simulated, spec::parse};
+use super::{
+    report::{html, terminal},
+    results::Results,
+    simulation::tests::simulated,
+    spec::parse,
+};
 
 /// An experiment manifest that sets the fields not covered by the examples in `manifests/experiments`.
 const OTHER_FIELDS: &str = "\
@@ -64,8 +69,20 @@ fn results_of_every_release_are_still_read_and_written() {
             Ok(results) => {
                 let html = html::tests::render(&results);
                 assert!(html.contains("HPA"), "the report must list the arms");
+                let comparison =
+                    terminal::comparison(&results, &serde_json::from_str(current).unwrap()).unwrap();
+                let has_other_definitions = !released.contains("metricsVersion");
+                assert_eq!(comparison.contains("define their metrics differently"), has_other_definitions);
+                assert!(!comparison.contains("0.0 ms"), "a simulation has no latency:\n{comparison}");
                 let values = [released, current].map(|text| serde_json::from_str(text).unwrap());
-                json_values::incompatible_keys(&values[0], &values[1])
+                let mut problems = json_values::incompatible_keys(&values[0], &values[1]);
+                // Releases before 0.7 wrote 0 for these measurements if there was no data.
+                let is_corrected_zero = |problem: &String| {
+                    let keys = ["p50Ms", "p99Ms", "clientsCpu"];
+                    problem.ends_with("null") && keys.iter().any(|key| problem.contains(&format!(".{key}:")))
+                };
+                problems.retain(|problem| !is_corrected_zero(problem));
+                problems
             }
             Err(error) => vec![format!("cannot be read: {error}")],
         }

@@ -131,7 +131,12 @@ fn a_failure_or_a_threshold_violation_names_its_case() {
         "[{{name: own, policy: {{command: [sh, -c, {script:?}], maxReplicas: 9}}}}, {{name: three, room: {{replicas: 3}}}}]"
     );
     let results = study([HIGH, LOW], &arms, &["thresholds: [{figure: waitingPercent, max: 1}]"]);
-    assert_eq!(results.failure_message().unwrap(), r#"arm "own" failed in the case "a""#);
+    assert!(
+        results
+            .failure_message()
+            .unwrap()
+            .starts_with(r#"arm "own" failed in the case "a": 0 s into the run"#)
+    );
     assert!(results.runs.iter().any(|run| run.arm == "own"), "the arm still runs with the other load");
     assert_eq!(
         thresholds::check(&results).unwrap_err().to_string(),
@@ -198,8 +203,8 @@ fn the_report_gives_the_notes_on_a_load_before_the_results() {
 fn the_summary_of_real_runs_has_the_latency_and_the_lost_messages_of_each_case() {
     let mut results = study([LOW, HIGH], FIXED_ARMS, &[]);
     results.simulated_start_seconds = None;
-    results.runs[3].summary.p99_ms = 77.0;
-    results.runs[3].violations = vec!["lost".to_owned(); 2];
+    results.runs[3].summary.messages.p99_ms = Some(77.0);
+    results.runs[3].summary.messages.lost_messages = Some(2);
     let summary = terminal::summary(&results);
     let row = summary.lines().find(|line| line.contains("77.0 ms")).expect(&summary);
     assert!(row.starts_with("b ") && row.contains(" three ") && row.ends_with(" 2"), "{summary}");

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{NodeState, Room};
+use super::{NodeState, Room, raft::MEMBER_JOIN_SECS};
 use crate::{
     rollout::{NodeProgress, Phase, Strategy},
     sample::Node,
@@ -27,19 +27,28 @@ impl Room {
         }
     }
 
-    /// Kills up to `count` serving nodes, oldest first, and starts their replacements.
+    /// Kills up to `count` serving nodes, oldest first. A stateful room restarts them, and a stateless room replaces
+    /// them.
     pub(crate) fn kill_nodes(&mut self, count: u32) {
         for _ in 0..count {
             let Some(at) = self.nodes.iter().position(|node| node.serves) else { break };
-            self.remove(at);
+            if self.is_stateful() && self.is_replica(at) {
+                self.disconnect(at, self.nodes[at].connections);
+                self.nodes[at].serves = false;
+                let is_outdated = self.states[at].is_outdated;
+                self.states[at] = NodeState { is_outdated, ..self.restarting_member_state() };
+            } else {
+                self.remove(at);
+            }
         }
         self.resize();
+        self.update_serving_nodes();
     }
 
     /// Marks all nodes as outdated, and starts to replace them.
     pub(crate) fn start_rollout(&mut self) {
         for state in &mut self.states {
-            state.is_outdated = state.draining_since.is_none();
+            state.is_outdated = state.draining_since.is_none() && state.leaves_at.is_none();
         }
         self.continue_rollout();
     }
@@ -60,6 +69,7 @@ impl Room {
         let progress = |(node, state): (&Node, &NodeState)| {
             let phase = match state.draining_since {
                 Some(_) => Phase::Stopping,
+                None if state.leaves_at.is_some() => Phase::Stopping,
                 None if node.serves => Phase::Serving,
                 None => Phase::Starting,
             };
@@ -85,7 +95,7 @@ impl Room {
             }
             match self.strategy {
                 Strategy::Surge => self.remove(at),
-                Strategy::InPlace => self.states[at] = self.starting_state(),
+                Strategy::InPlace => self.states[at] = self.restarting_member_state(),
             }
         }
     }
@@ -115,13 +125,18 @@ impl Room {
 
     /// Returns whether a node counts toward the room's size. A draining node counts only if it will restart.
     fn is_replica(&self, at: usize) -> bool {
-        self.states[at].draining_since.is_none() || self.strategy == Strategy::InPlace
+        let state = &self.states[at];
+        if self.is_stateful() { state.leaves_at.is_none() } else { state.draining_since.is_none() }
     }
 
     /// Returns the state of a node that starts now, with the next random start time.
-    fn starting_state(&mut self) -> NodeState {
+    pub(super) fn starting_state(&mut self) -> NodeState {
         let seconds = self.start_times.next().map_or(1, |time| time.as_secs_f64().round() as u64);
-        NodeState { serves_at: self.now.saturating_add(seconds.max(1)), ..NodeState::default() }
+        let join_seconds = if self.is_stateful() { MEMBER_JOIN_SECS } else { 0 };
+        NodeState {
+            serves_at: self.now.saturating_add(seconds.max(1) + join_seconds),
+            ..NodeState::default()
+        }
     }
 
     pub(super) fn add_node(&mut self, state: NodeState) {
@@ -131,9 +146,10 @@ impl Room {
         self.states.push(state);
     }
 
-    /// Stops one node at once, as a scale-down would.
+    /// Removes one node, as a scale-down would.
     ///
-    /// A stateful room stops its newest node. A stateless room chooses in this order:
+    /// A stateful room removes its newest node, after a handover if the node is a member. A stateless room stops a node at
+    /// once, and chooses in this order:
     ///
     /// 1. the starting node that is furthest from being ready
     /// 2. the serving node with the fewest clients
@@ -147,12 +163,14 @@ impl Room {
             Strategy::InPlace => replicas.next_back(),
             Strategy::Surge => replicas.min_by_key(keep_priority),
         };
-        if let Some(at) = chosen {
-            self.remove(at);
+        match chosen {
+            Some(at) if self.is_member(at) => self.start_handover(at),
+            Some(at) => self.remove(at),
+            None => {}
         }
     }
 
-    fn remove(&mut self, at: usize) {
+    pub(super) fn remove(&mut self, at: usize) {
         self.disconnect(at, self.nodes[at].connections);
         self.nodes.remove(at);
         self.states.remove(at);

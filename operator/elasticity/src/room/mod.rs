@@ -1,9 +1,11 @@
 //! A numerical model of a room that advances in steps of one second.
 //!
 //! Clients behave as in a real run: a round-robin load balancer assigns them to nodes, and a rejected client
-//! retries after 200 ms. The code that starts and stops nodes is in `lifecycle.rs`.
+//! retries after 200 ms. The code that starts and stops nodes is in `lifecycle.rs`, and the rules of
+//! stateful rooms are in `raft.rs`.
 
 mod lifecycle;
+pub(crate) mod raft;
 
 use std::time::Duration;
 
@@ -32,6 +34,10 @@ pub(crate) struct Room {
     /// The desired replica count. During a rollout, the room can have more nodes than this.
     replicas: u32,
     strategy: Strategy,
+    /// Number of voters that may be down in a stateful room.
+    tolerated_failures: u32,
+    /// Whether the room can write to its log. Without a quorum, nodes keep their clients, but admit none.
+    has_quorum: bool,
     /// Whether any node is outdated or draining.
     is_rolling_out: bool,
     start_times: Box<dyn Iterator<Item = Duration>>,
@@ -63,6 +69,10 @@ struct NodeState {
     /// Second in which a rollout stopped the node. The node accepts no clients from then on, and exits once it
     /// has none.
     draining_since: Option<u64>,
+    /// Second in which the node went down, while it is a Raft voter that has not started again.
+    voter_down_since: Option<u64>,
+    /// Second in which the node will have handed its votes over, if a scale-down removes it from a stateful room.
+    leaves_at: Option<u64>,
 }
 
 impl Room {
@@ -73,6 +83,8 @@ impl Room {
             states: Vec::new(),
             replicas: scenario.nodes,
             strategy: Strategy::for_room(scenario.is_stateful),
+            tolerated_failures: scenario.tolerated_failures,
+            has_quorum: true,
             is_rolling_out: false,
             start_times: Box::new(scenario.start_time.samples(scenario.seed)),
             started: 0,
@@ -164,9 +176,23 @@ impl Room {
             }
         }
         self.now += 1;
+        if self.is_stateful() {
+            self.finish_handovers();
+        }
         self.connect();
+        self.update_serving_nodes();
+    }
+
+    fn is_stateful(&self) -> bool {
+        self.strategy == Strategy::InPlace
+    }
+
+    fn update_serving_nodes(&mut self) {
+        if self.is_stateful() {
+            self.update_quorum();
+        }
         for (node, state) in self.nodes.iter_mut().zip(&self.states) {
-            node.serves = state.serves_at <= self.now && state.draining_since.is_none();
+            node.serves = self.has_quorum && state.serves_at <= self.now && state.draining_since.is_none();
         }
     }
 
@@ -218,18 +244,20 @@ impl Room {
     pub(crate) fn observe(&self, messages_per_second: f64, observation: &mut Observation) {
         let nearly_full = self.capacity - self.capacity / NEARLY_FULL_MARGIN_DIVISOR;
         let load = |(node, state): (&Node, &NodeState)| {
-            let is_draining = state.draining_since.is_some();
-            (node.serves || is_draining).then(|| Load {
+            (node.serves || state.draining_since.is_some() || node.connections > 0).then(|| Load {
                 connections: node.connections,
-                is_closed: is_draining,
+                is_closed: !node.serves,
                 // Adding 0.5 rounds to the nearest integer, and is faster than `round`.
                 deliveries: (f64::from(node.connections) * messages_per_second + 0.5) as u32,
-                is_overrun: !is_draining && self.now < state.overrun_until && node.connections >= nearly_full,
+                is_overrun: node.serves && self.now < state.overrun_until && node.connections >= nearly_full,
                 ..Load::default()
             })
         };
         observation.replicas = self.replicas();
-        observation.is_healthy = !self.is_rolling_out && self.nodes.iter().all(|node| node.serves);
+        let has_leaving_member =
+            self.is_stateful() && self.states.iter().any(|state| state.leaves_at.is_some());
+        observation.is_healthy =
+            !self.is_rolling_out && !has_leaving_member && self.nodes.iter().all(|node| node.serves);
         observation.nodes.clear();
         observation.nodes.extend(self.nodes.iter().zip(&self.states).map(load));
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use autoscaler::{Decision, Observation};
 
+pub use crate::room::raft::MEMBER_JOIN_SECS;
 use crate::{
     controller::{self, Controller},
     demand::{Demand, DemandSample},
@@ -46,6 +47,8 @@ pub struct Scenario<'a> {
     /// Whether the room behaves like a StatefulSet, which stops the newest node first and restarts its nodes
     /// in place. Otherwise, the least loaded node stops first, and a rollout starts an additional node.
     pub is_stateful: bool,
+    /// Number of failed nodes with which a stateful room keeps its quorum.
+    pub tolerated_failures: u32,
 }
 
 /// Simulates `scenario` with the autoscaler `controller`, and returns the recording. Stops at the first error

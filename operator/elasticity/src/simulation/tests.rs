@@ -14,6 +14,7 @@ fn scenario(demand: &Demand, nodes: u32) -> Scenario<'_> {
         rebalance_rate: 500,
         messages_per_second: 1.0,
         is_stateful: false,
+        tolerated_failures: 1,
     }
 }
 
@@ -181,4 +182,53 @@ fn a_change_of_the_replica_count_is_recorded_with_its_inputs() {
     let [decision] = &recording.decisions[..] else { panic!("{:?}", recording.decisions) };
     assert_eq!((decision.seconds, decision.from, decision.to), (5.0, 1, 2));
     assert_eq!((&*decision.reason, decision.connected, decision.serving), ("scripted", 90, 1));
+}
+
+/// Simulates a stateful room with 60 clients for a minute. `kills` has the second and the node count of each fault.
+fn run_stateful(nodes: u32, kills: &[(u64, u32)], replicas_at: impl Fn(u64) -> u32) -> Recording {
+    let demand = Demand::exact(&curve(60, &[(60, 60)]));
+    let faults: Vec<_> =
+        kills.iter().map(|(at, nodes)| (Duration::from_secs(*at), Fault::KillNodes(*nodes))).collect();
+    let start_time = StartTime::constant(Duration::from_secs(15));
+    let scenario = Scenario { faults: &faults, start_time, is_stateful: true, ..scenario(&demand, nodes) };
+    run_with_replicas(&scenario, replicas_at)
+}
+
+#[test]
+fn a_room_without_a_quorum_admits_no_client_until_its_members_return() {
+    let recording = run_stateful(3, &[(5, 2)], |_| 3);
+    let waiting: Vec<u32> =
+        recording.rows.iter().map(Totals::waiting).filter(|clients| *clients > 0).collect();
+    assert_eq!(waiting, [40; 15 + MEMBER_JOIN_SECS as usize]);
+    assert_eq!((recording.rows[10].serving, recording.rows[59].serving), (0, 3));
+}
+
+#[test]
+fn new_nodes_do_not_restore_a_quorum() {
+    let demand = Demand::exact(&curve(60, &[(60, 60)]));
+    let faults = &[(Duration::from_secs(9), Fault::KillNodes(2))];
+    let start_time = StartTime::constant(Duration::from_secs(15));
+    let scenario = Scenario { faults, start_time, is_stateful: true, ..scenario(&demand, 3) };
+    // Four new nodes start eight seconds before the killed members.
+    let recording = run_with_replicas(&scenario, |_| 7);
+    assert_eq!((recording.rows[20].serving, recording.rows[30].serving), (0, 7));
+}
+
+#[test]
+fn only_a_room_with_spare_members_survives_consecutive_failures() {
+    let has_outage = |nodes: u32, kills: &[(u64, u32)]| {
+        run_stateful(nodes, kills, |_| nodes).rows.iter().any(|totals| totals.serving == 0)
+    };
+    assert!(!has_outage(3, &[(5, 1)]) && !has_outage(3, &[(5, 1), (30, 1)]));
+    assert!(has_outage(3, &[(5, 1), (12, 1)]));
+    assert!(!has_outage(4, &[(5, 1), (12, 1)]));
+}
+
+#[test]
+fn members_need_time_to_join_and_leave_one_at_a_time() {
+    let recording = run_stateful(3, &[], |second| if (1..40).contains(&second) { 6 } else { 3 });
+    assert_eq!(recording.summary.scale_up_seconds, Some((15 + MEMBER_JOIN_SECS) as f64));
+    let mut sizes: Vec<u32> = recording.rows[39..].iter().map(|totals| totals.serving).collect();
+    sizes.dedup();
+    assert_eq!(sizes, [6, 5, 4, 3]);
 }

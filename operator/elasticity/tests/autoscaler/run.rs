@@ -94,6 +94,7 @@ impl Case {
             rebalance_rate: 500,
             messages_per_second: 1.0,
             is_stateful: self.is_stateful,
+            tolerated_failures: 1,
         };
         let mut operator = Operator::new(policy, self.keeps_checkpoints);
         let config = MetricsConfig { capacity: self.capacity, ..MetricsConfig::default() };

@@ -101,9 +101,11 @@ pub(super) const STATEFUL_ROOM: MultiNodeRoom = MultiNodeRoom {
 const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 
 // Client behaviors. `STOCK_CLIENT` models an ordinary IRC client, which cannot resume its session.
-const WRITER: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true };
-const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
-const STOCK_CLIENT: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: false };
+const WRITER: ClientBehavior =
+    ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true, is_open_loop: false };
+const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true, is_open_loop: false };
+const STOCK_CLIENT: ClientBehavior =
+    ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: false, is_open_loop: false };
 
 fn multi_node_room(world: &World) -> Room<'_> {
     let namespace = world.namespace;

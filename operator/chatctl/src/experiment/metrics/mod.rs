@@ -1,11 +1,18 @@
 //! Defines the metrics by which arms are compared, each with its heading, formula and source. The `elasticity`
 //! crate computes their values.
 
+#[cfg(test)]
+mod calibration_tests;
 pub(super) mod number_format;
+mod real_runs;
 
 use elasticity::metrics::Summary;
 
 use self::number_format::NumberFormat;
+pub(crate) use self::real_runs::{
+    CPU, DUPLICATED, LONGEST_WRITE_PAUSE, LOST, P50, P99, PEAK_MEMORY, STORE_CPU, STORE_PEAK_MEMORY,
+    UNACKNOWLEDGED,
+};
 
 /// Legend that explains the symbols used in the metric formulas.
 pub(crate) const FORMULA_LEGEND: &str = "Sums are over the samples of a run. Δt is the sampling interval (one second), and T is \
@@ -35,8 +42,14 @@ pub(crate) enum MetricCategory {
     General,
     /// Metrics that compare the number of serving nodes with the number that the load requires.
     Provisioning,
-    /// Metrics of message delivery. They are unavailable in simulations.
+    /// Metrics of the time that messages take. They are unavailable in simulations.
     Messages,
+    /// Numbers of messages that were not delivered correctly. They are unavailable in simulations.
+    MessageCounts,
+    /// Metrics of CPU and memory. They are unavailable in simulations.
+    Usage,
+    /// Metrics that require a completed scale-up.
+    ScaleUp,
     /// Metrics that require an autoscaler that reports its forecasts.
     Forecast,
 }
@@ -69,7 +82,10 @@ pub(crate) const MAX_CLIENTS_WITHIN_SLO: Column = Column {
     meaning: "Highest number of clients on one node while the SLO was met",
     formula: "maximum connections per node, over the samples that met the SLO",
     source: SOURCE_PROJECT,
-    value: |summary| Some(summary.slo?.max_connections_within_slo.into()),
+    // The stored value is 0 if the SLO was never met.
+    value: |summary| {
+        Some(f64::from(summary.slo?.max_connections_within_slo)).filter(|clients| *clients > 0.0)
+    },
     format: NumberFormat::COUNT,
     category: MetricCategory::General,
 };
@@ -166,7 +182,8 @@ pub(crate) const COST_MULTIPLE: Column = Column {
     heading: "cost / ideal",
     key: "costMultiple",
     meaning: "Cost divided by the cost of an ideal (hindsight) autoscaler that knows the future load",
-    formula: "Σ r Δt / Σ h Δt, where h is the maximum of d over a look-ahead of one node startup time, but at least the room's minimum size",
+    formula: "Σ r Δt / Σ h Δt, where h is the maximum of d over a look-ahead of one node startup time, but at least the room's minimum size. \
+        All arms have the same h, from the largest maxConnections, the shortest startup time and the smallest minimum size",
     source: SOURCE_PROJECT,
     value: |summary| summary.cost_multiple,
     format: NumberFormat { decimals: 2, unit: "" },
@@ -195,15 +212,15 @@ pub(crate) const RECONNECTS: Column = Column {
     category: MetricCategory::General,
 };
 
-pub(crate) const P99: Column = Column {
-    heading: "p99 latency",
-    key: "p99Ms",
-    meaning: "99th percentile of the time from sending a message to its acknowledgement",
-    formula: "median of the per-sample 99th percentiles, over the samples that contain messages",
+pub(crate) const SCALE_UP_TIME: Column = Column {
+    heading: "scale-up time",
+    key: "scaleUpSeconds",
+    meaning: "Time from a scale-up until its new nodes serve clients",
+    formula: "median over the first 100 scale-ups, of the time from the sample before r rises until s reaches that r",
     source: SOURCE_PROJECT,
-    value: |summary| Some(summary.p99_ms),
-    format: NumberFormat { decimals: 1, unit: " ms" },
-    category: MetricCategory::Messages,
+    value: |summary| summary.scale_up_seconds,
+    format: NumberFormat::SECONDS,
+    category: MetricCategory::ScaleUp,
 };
 
 pub(crate) const PEAK_NODES: Column = Column {
@@ -240,7 +257,7 @@ pub(crate) const FORECAST_ERROR: Column = Column {
 };
 
 /// All metrics, in the order of the columns of `summary.csv`. New metrics go at the end.
-pub(crate) const COLUMNS: [&Column; 18] = [
+pub(crate) const COLUMNS: [&Column; 28] = [
     &WAITING,
     &SLO_MISSED,
     &MAX_CLIENTS_WITHIN_SLO,
@@ -259,6 +276,16 @@ pub(crate) const COLUMNS: [&Column; 18] = [
     &PEAK_NODES,
     &UTILISATION,
     &FORECAST_ERROR,
+    &SCALE_UP_TIME,
+    &P50,
+    &LONGEST_WRITE_PAUSE,
+    &LOST,
+    &DUPLICATED,
+    &UNACKNOWLEDGED,
+    &CPU,
+    &PEAK_MEMORY,
+    &STORE_CPU,
+    &STORE_PEAK_MEMORY,
 ];
 
 impl Column {
@@ -269,6 +296,9 @@ impl Column {
 
     /// Returns whether simulations can compute this metric.
     pub(crate) fn can_be_simulated(&self) -> bool {
-        self.category != MetricCategory::Messages
+        !matches!(
+            self.category,
+            MetricCategory::Messages | MetricCategory::MessageCounts | MetricCategory::Usage
+        )
     }
 }

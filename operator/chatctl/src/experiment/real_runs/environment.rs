@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clients::endpoints::Endpoints;
-use elasticity::{recorder::Recorder, sample::Node};
+use elasticity::{recorder::Recorder, sample::Node, usage::RoomUsage};
 
-use crate::experiment::{results::Results, scaling::Trial};
+use crate::experiment::{
+    results::{Results, guarantees::Guarantees},
+    scaling::Trial,
+};
 
 /// The place where an experiment runs: the local host or a Kubernetes cluster. It starts rooms and stores
 /// results.
@@ -15,6 +18,9 @@ pub(crate) trait Environment {
 
     /// Starts the room for one experiment run and waits until it accepts clients.
     async fn start_room(&self, trial: &Trial<'_>) -> Result<Self::Room>;
+
+    /// Removes what a failed run has left behind.
+    async fn clean_up(&self) -> Result<()>;
 
     /// Reports a progress message to the user.
     async fn report_progress(&self, text: &str);
@@ -31,7 +37,8 @@ pub(crate) trait Room {
     /// Enables the room's in-cluster autoscaler, if any, and reports to `progress` while waiting for it.
     async fn start_autoscaler(&mut self, progress: impl AsyncFn(&str)) -> Result<()>;
 
-    /// Refreshes the cached state of all chat nodes. Use [`Self::nodes`] to read it.
+    /// Refreshes the cached state of all chat nodes. Use [`Self::nodes`] to read it. A room without Kubernetes also
+    /// starts the nodes that are due, and restarts those that have exited.
     async fn observe(&mut self) -> Result<()>;
 
     fn nodes(&self) -> Vec<Node>;
@@ -49,6 +56,16 @@ pub(crate) trait Room {
 
     /// Returns the names and versions of the software that runs the room.
     async fn software_versions(&self) -> Vec<String>;
+
+    /// Returns the guarantees that the room reports, or `None` if they are unknown.
+    async fn guarantees(&self) -> Option<Guarantees>;
+
+    /// Returns the CPU time that the room has used since the previous call, and its current memory. Returns `None` if
+    /// they cannot be measured.
+    async fn measure_usage(&mut self) -> Option<RoomUsage>;
+
+    /// Returns a description of each exit of a chat node that the experiment did not cause.
+    fn node_exits(&self) -> Vec<String>;
 
     /// Kills the given number of chat nodes, which are then replaced.
     ///

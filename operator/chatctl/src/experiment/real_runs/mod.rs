@@ -1,8 +1,11 @@
 //! Runs an experiment with real chat nodes and clients, either on this host or in a cluster.
 
 mod admin;
+mod channel;
 pub(super) mod cluster;
 mod conditions;
+#[cfg(test)]
+mod delivery_tests;
 mod environment;
 pub(super) mod local;
 mod population;
@@ -15,12 +18,12 @@ use crate::experiment::{
     results::{FailedRun, Results, downsampling::SampleBudget},
     scaling::{DEFAULT_START_TIME, Trial, policy_process::PolicyFailed},
     signals::ShutdownSignals,
-    spec::{Experiment, case::in_case},
+    spec::Experiment,
 };
 
 /// Runs each arm (configuration under test) of the experiment in each case, the configured number of times.
 ///
-/// The results are saved after each run. Returns `true` if a signal interrupted the experiment.
+/// The results are saved after each run, and a failed run does not stop the others. Returns `true` if a signal interrupted the experiment.
 async fn run_all(
     experiment: &Experiment,
     environment: &impl Environment,
@@ -41,6 +44,7 @@ async fn run_all(
         "the load has {clients} clients, but the open file limit allows only {max_clients}: raise the limit with `ulimit -n`"
     );
     let budget = SampleBudget::for_all_repeats(experiment);
+    let mut failed_policies: Vec<FailedRun> = Vec::new();
     for (case, repeat) in rounds {
         let intervals = budget.intervals(case);
         let demand = &case.load.demand(experiment.seed(repeat));
@@ -50,7 +54,7 @@ async fn run_all(
         if repeat % 2 == 0 {
             order.reverse();
         }
-        order.retain(|arm| !results.failed.iter().any(|failed| failed.is_of(case, arm)));
+        order.retain(|arm| !failed_policies.iter().any(|failed| failed.is_of(case, arm)));
         for arm in order {
             let start_time = case.start_time_of(arm).unwrap_or(DEFAULT_START_TIME);
             let trial = Trial { experiment, case, arm, repeat, demand, start_time };
@@ -64,16 +68,17 @@ async fn run_all(
                     return Ok(true);
                 }
             };
-            match run.map_err(anyhow::Error::downcast) {
+            match run {
                 Ok(run) => results.runs.push(run),
-                Err(Ok(PolicyFailed(cause))) => {
-                    environment
-                        .report_progress(&format!("{} failed{}: {cause}", arm.name, in_case(case.name())))
-                        .await;
-                    results.failed.push(FailedRun::new(&trial, cause));
-                }
-                Err(Err(error)) => {
-                    return Err(error.context(format!("arm {:?} failed{}", arm.name, in_case(case.name()))));
+                Err(error) => {
+                    let failed = FailedRun::new(&trial, format!("{error:#}"));
+                    environment.report_progress(&failed.describe()).await;
+                    // A broken policy would fail in the same way in every repeat.
+                    if error.is::<PolicyFailed>() {
+                        failed_policies.push(failed.clone());
+                    }
+                    results.failed.push(failed);
+                    environment.clean_up().await?;
                 }
             }
             if !results.runs.is_empty() {

@@ -1,11 +1,14 @@
 //! Executes one run of an arm with real chat nodes and clients.
 
-use std::time::{Duration, Instant};
+use std::{
+    pin::pin,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use api::InitialState;
 use elasticity::{recorder::Intervals, sample::Totals, simulation::Fault};
-use tokio::time::{MissedTickBehavior, interval_at, sleep};
+use tokio::time::{MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::{
     conditions::HostMonitor,
@@ -36,9 +39,12 @@ pub(crate) async fn run(
     room.start_autoscaler(async |text| environment.report_progress(text).await).await?;
 
     let host_monitor = HostMonitor::start(room.software_versions().await).await;
+    let guarantees = room.guarantees().await;
     let mut had_graceful_kills = false;
     let mut faults = experiment.faults.iter().peekable();
     let mut recorder = trial.recorder(intervals);
+    // Discard what the room used before the run.
+    room.measure_usage().await;
     let start = Instant::now();
     population.collect_metrics(start);
     let mut ticks = interval_at((start + TICK_INTERVAL).into(), TICK_INTERVAL);
@@ -71,15 +77,39 @@ pub(crate) async fn run(
         }
         recorder.record(totals, &nodes, room.replicas());
         recorder.record_reconnects(population.reconnects() as u64);
+        recorder.record_usage(room.measure_usage().await);
         room.scale(start.elapsed(), &mut recorder).await?;
     }
     room.flush_decisions(&mut recorder);
     let conditions = Some(host_monitor.finish(had_graceful_kills));
-    let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
+    let reconnects = population.reconnects() as u64;
+    let DeliveryReport { violations, unread_channels, messages } =
+        check_delivery(population, &mut room, start).await?;
+    for messages_of_writer in &messages {
+        recorder.record_messages(messages_of_writer);
+    }
+    let node_exits = room.node_exits();
     room.shut_down().await?;
-    let mut recording = recorder.finish(reconnects as u64);
+    let mut recording = recorder.finish(reconnects);
     let start_seconds = Some(std::mem::take(&mut recording.scale_up_seconds));
-    Ok(Run { conditions, violations, unread_channels, start_seconds, ..Run::new(trial, recording) })
+    let run = Run::new(trial, recording);
+    Ok(Run { conditions, guarantees, node_exits, violations, unread_channels, start_seconds, ..run })
+}
+
+/// Checks the clients' messages. Meanwhile, the room still starts its nodes and routes clients to them, because the
+/// last messages may depend on a node that is being replaced.
+async fn check_delivery(
+    population: Population,
+    room: &mut impl Room,
+    start: Instant,
+) -> Result<DeliveryReport> {
+    let mut check = pin!(population.check(start));
+    loop {
+        match timeout(TICK_INTERVAL, &mut check).await {
+            Ok(report) => return report,
+            Err(_) => room.observe().await?,
+        }
+    }
 }
 
 async fn connect_initial_clients(population: &mut Population, clients: u32) {

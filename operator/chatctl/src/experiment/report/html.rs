@@ -9,7 +9,7 @@ use super::{
     escape::printable,
     method::{describe_environment, describe_method, describe_study},
     overview::{self, TextTable},
-    tables::{DETAIL_TABLE, LOST_MESSAGES_HEADING, MetricTable, SUMMARY_TABLES, format_lost_messages},
+    tables::{DETAIL_TABLE, MetricTable, SUMMARY_TABLES},
     terminal::DIFFERENCES_LEGEND,
 };
 use crate::experiment::{
@@ -18,6 +18,7 @@ use crate::experiment::{
         Results, Run,
         cases::CaseResults,
         comparison::Comparison,
+        guarantees,
         pareto::{MAX_OVERLAID_ARMS, ParetoFront, Point, Recommendation},
         thresholds, warnings,
     },
@@ -73,8 +74,6 @@ struct CaseSection<'a> {
 struct ArmTable<'a> {
     title: &'static str,
     columns: Vec<&'static Column>,
-    /// Whether each row has an additional cell with the number of lost messages.
-    has_lost_messages: bool,
     rows: Vec<ArmRow<'a>>,
 }
 
@@ -106,6 +105,7 @@ pub(crate) fn render(results: &Results, file_warning: Option<&str>) -> Result<Re
     let mut introduction =
         vec![if results.is_study() { describe_study(results) } else { describe_method(&cases[0]) }];
     introduction.extend(describe_environment(results));
+    introduction.extend(guarantees::describe_differences(results));
     let report = Report {
         results,
         introduction,
@@ -173,20 +173,15 @@ fn metric_table<'a>(table: &MetricTable, results: &Results, front: &ParetoFront<
     if columns.is_empty() {
         return None;
     }
-    let has_lost_messages = table.shows_lost_messages(results);
     let mut rows = Vec::new();
     for Point { runs, .. } in &front.points {
         let cell = |column: &&Column| Cell {
-            value: column.format_median(results, runs),
-            interval: column.format_interval(results, runs),
+            value: column.format_cell(runs),
+            interval: column.format_interval(runs),
         };
-        let mut cells: Vec<Cell> = columns.iter().map(cell).collect();
-        if has_lost_messages {
-            cells.push(Cell { value: format_lost_messages(results, runs), interval: None });
-        }
-        rows.push(ArmRow { arm: &runs.arm.name, cells });
+        rows.push(ArmRow { arm: &runs.arm.name, cells: columns.iter().map(cell).collect() });
     }
-    Some(ArmTable { title: table.title, columns, has_lost_messages, rows })
+    Some(ArmTable { title: table.title, columns, rows })
 }
 
 /// Compares the first arm with the other arms. Returns `None` if there is only one arm or only one repeat.
@@ -197,35 +192,28 @@ fn differences<'a>(results: &Results, front: &ParetoFront<'a>) -> Option<Differe
     }
     let difference_table = |table: &MetricTable| {
         let mut columns = table.columns(&[results]);
-        columns.retain(|column| column.median(results, base).is_some());
+        columns.retain(|column| column.median(base).is_some());
         let mut rows = Vec::new();
         for Point { runs, .. } in others {
             let cell = |column: &&Column| {
-                let FormattedDifference { mean, interval } = column.format_difference(results, base, runs);
+                let FormattedDifference { mean, interval } = column.format_difference(base, runs);
                 Cell { value: mean, interval }
             };
             rows.push(ArmRow { arm: &runs.arm.name, cells: columns.iter().map(cell).collect() });
         }
-        ArmTable { title: table.title, columns, has_lost_messages: false, rows }
+        (!columns.is_empty()).then_some(ArmTable { title: table.title, columns, rows })
     };
     Some(Differences {
         baseline: &base.arm.name,
-        tables: SUMMARY_TABLES.iter().map(difference_table).collect(),
+        tables: SUMMARY_TABLES.iter().filter_map(difference_table).collect(),
     })
 }
 
 fn definitions(results: &Results) -> Vec<[&'static str; 5]> {
     let headings = ["metric", "key", "meaning", "formula", "source"];
-    let lost = [
-        LOST_MESSAGES_HEADING,
-        "violations",
-        "Acknowledged messages that were not delivered to a client, or were delivered twice or out of order",
-        "comparison of the messages that each client received with the channel's history",
-        "this project",
-    ];
     let rows = Column::available(results)
         .map(|column| [column.heading, column.key, column.meaning, column.formula, column.source]);
-    [headings].into_iter().chain(rows).chain([lost]).collect()
+    [headings].into_iter().chain(rows).collect()
 }
 
 #[cfg(test)]
@@ -296,7 +284,11 @@ pub(crate) mod tests {
         let summary = &mut results.runs[0].summary;
         summary.slo = Some(Default::default());
         summary.forecast_error_percent = Some(1.0);
-        summary.p99_ms = 1.0;
+        summary.scale_up_seconds = Some(1.0);
+        let measured = serde_json::Map::from_iter(COLUMNS.map(|column| (column.key.to_owned(), 1.into())));
+        summary.messages = serde_json::from_value(measured.clone().into()).unwrap();
+        summary.usage = serde_json::from_value(measured.into()).unwrap();
+        summary.slo.as_mut().unwrap().max_connections_within_slo = 1;
         let html = render(&results);
         for column in COLUMNS {
             let is_in_a_table = html.contains(&format!(">{}</span>", column.heading));

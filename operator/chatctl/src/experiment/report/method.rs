@@ -71,7 +71,7 @@ pub(super) fn describe_method(case: &CaseResults<'_>) -> String {
             .iter()
             .copied()
             .flat_map(Run::totals)
-            .map(|totals| totals.clients_cpu)
+            .filter_map(|totals| totals.clients_cpu)
             .fold(0.0, f64::max);
         format!(
             "The arms ran one after another under the same client load. The load generator used up to {cpu:.1} of {} CPU cores.",

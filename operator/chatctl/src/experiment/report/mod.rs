@@ -28,7 +28,7 @@ use crate::experiment::results::{Results, thresholds};
 pub(super) fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {
-            Some(failed) => bail!("{}: {}", failed.describe(), failed.cause),
+            Some(failed) => bail!("{}", failed.describe()),
             None => {
                 bail!("the experiment was interrupted before its first run finished, so there are no results")
             }

@@ -2,28 +2,41 @@
 
 use crate::experiment::{
     metrics::{
-        ACTIONS, COST, COST_MULTIPLE, Column, EXCESS, FORECAST_ERROR, LONGEST_IMBALANCE,
-        LONGEST_UNDER_PROVISIONED, MAX_CLIENTS_WITHIN_SLO, MISSING, OVER_PROVISIONED, P99, PEAK_NODES,
-        RECONNECTS, SLO_MISSED, SPARE, UNDER_PROVISIONED, UTILISATION, WAITING,
+        ACTIONS, COST, COST_MULTIPLE, CPU, Column, DUPLICATED, EXCESS, FORECAST_ERROR, LONGEST_IMBALANCE,
+        LONGEST_UNDER_PROVISIONED, LONGEST_WRITE_PAUSE, LOST, MAX_CLIENTS_WITHIN_SLO, MISSING,
+        MetricCategory, OVER_PROVISIONED, P50, P99, PEAK_MEMORY, PEAK_NODES, RECONNECTS, SCALE_UP_TIME,
+        SLO_MISSED, SPARE, STORE_CPU, STORE_PEAK_MEMORY, UNACKNOWLEDGED, UNDER_PROVISIONED, UTILISATION,
+        WAITING,
     },
-    results::{ArmRuns, Results},
+    results::Results,
 };
 
 /// A set of metrics that are shown together, as a table with one row per arm.
 pub(crate) struct MetricTable {
     pub(crate) title: &'static str,
     columns: &'static [&'static Column],
-    /// Whether the table ends with the number of lost messages, if the runs were real.
-    has_lost_messages: bool,
 }
 
 /// The tables of the terminal summary. The report has them too.
-pub(crate) const SUMMARY_TABLES: [MetricTable; 2] = [
+pub(crate) const SUMMARY_TABLES: [MetricTable; 4] = [
     MetricTable {
         title: "Service and cost",
-        columns: &[&WAITING, &SLO_MISSED, &COST, &COST_MULTIPLE, &RECONNECTS, &ACTIONS, &PEAK_NODES, &P99],
-        has_lost_messages: true,
+        columns: &[
+            &WAITING,
+            &SLO_MISSED,
+            &COST,
+            &COST_MULTIPLE,
+            &RECONNECTS,
+            &SCALE_UP_TIME,
+            &ACTIONS,
+            &PEAK_NODES,
+        ],
     },
+    MetricTable {
+        title: "Messages",
+        columns: &[&P50, &P99, &LONGEST_WRITE_PAUSE, &LOST, &DUPLICATED, &UNACKNOWLEDGED],
+    },
+    MetricTable { title: "CPU and memory", columns: &[&CPU, &PEAK_MEMORY, &STORE_CPU, &STORE_PEAK_MEMORY] },
     MetricTable {
         title: "Provisioning",
         columns: &[
@@ -33,7 +46,6 @@ pub(crate) const SUMMARY_TABLES: [MetricTable; 2] = [
             &OVER_PROVISIONED,
             &FORECAST_ERROR,
         ],
-        has_lost_messages: false,
     },
 ];
 
@@ -41,33 +53,17 @@ pub(crate) const SUMMARY_TABLES: [MetricTable; 2] = [
 pub(crate) const DETAIL_TABLE: MetricTable = MetricTable {
     title: "Accuracy and balance",
     columns: &[&MISSING, &EXCESS, &SPARE, &LONGEST_IMBALANCE, &MAX_CLIENTS_WITHIN_SLO],
-    has_lost_messages: false,
 };
 
 impl MetricTable {
-    /// Returns the columns that have a valid value for at least one run of the given experiments.
+    /// Returns the columns that have a valid value for at least one run of the given experiments. If messages could not
+    /// be checked, their counts are included too, so that the table says that they are unknown.
     pub(crate) fn columns(&self, sources: &[&Results]) -> Vec<&'static Column> {
-        let has_value = |column: &&Column| {
-            sources
-                .iter()
-                .any(|results| results.runs.iter().any(|run| column.value_for(results, run).is_some()))
+        let is_shown = |column: &&Column| {
+            let is_count = column.category == MetricCategory::MessageCounts;
+            let mut runs = sources.iter().flat_map(|results| &results.runs);
+            runs.any(|run| column.value_for(run).is_some() || (is_count && run.unread_channels > 0))
         };
-        self.columns.iter().copied().filter(has_value).collect()
-    }
-
-    pub(crate) fn shows_lost_messages(&self, results: &Results) -> bool {
-        self.has_lost_messages && !results.is_simulated()
-    }
-}
-
-pub(crate) const LOST_MESSAGES_HEADING: &str = "lost messages";
-
-pub(crate) fn format_lost_messages(results: &Results, runs: &ArmRuns<'_>) -> String {
-    let lost: usize = runs.all.iter().map(|run| run.violations.len()).sum();
-    match runs.all.iter().any(|run| run.unread_channels > 0) {
-        _ if results.is_simulated() => "–".to_owned(),
-        true if lost == 0 => "unknown".to_owned(),
-        true => format!("{lost} or more"),
-        false => lost.to_string(),
+        self.columns.iter().copied().filter(is_shown).collect()
     }
 }

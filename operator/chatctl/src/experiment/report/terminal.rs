@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use super::{
     overview::{self, TextTable},
-    tables::{LOST_MESSAGES_HEADING, MetricTable, SUMMARY_TABLES, format_lost_messages},
+    tables::{MetricTable, SUMMARY_TABLES},
 };
 use crate::experiment::{
     metrics::{COST, RECONNECTS, WAITING},
@@ -12,6 +12,7 @@ use crate::experiment::{
         ArmRuns, Results,
         cases::CaseResults,
         comparison::{Comparison, Outcome},
+        guarantees,
         pareto::{MAX_HIGHLIGHTED_ARMS, MAX_OVERLAID_ARMS, ParetoFront, Point, Recommendation},
         warnings,
     },
@@ -29,15 +30,12 @@ fn metric_table(
 ) -> Option<String> {
     let sources: Vec<&Results> = rows.iter().map(|(_, results, _)| *results).collect();
     let columns = table.columns(&sources);
-    let has_lost_messages = sources.iter().any(|results| table.shows_lost_messages(results));
     let mut headings = leading_headings.to_vec();
     headings.extend(columns.iter().map(|column| column.heading));
-    headings.extend(has_lost_messages.then_some(LOST_MESSAGES_HEADING));
     let mut cells = vec![headings.into_iter().map(str::to_owned).collect()];
-    for (leading, results, runs) in rows {
+    for (leading, _, runs) in rows {
         let mut row: Vec<String> = leading.iter().map(|text| (*text).to_owned()).collect();
-        row.extend(columns.iter().map(|column| column.format_median(results, runs)));
-        row.extend(has_lost_messages.then(|| format_lost_messages(results, runs)));
+        row.extend(columns.iter().map(|column| column.format_cell(runs)));
         cells.push(row);
     }
     (!columns.is_empty()).then(|| format_table(&cells))
@@ -60,6 +58,7 @@ pub(crate) fn summary(results: &Results) -> String {
     if let Some(comparison) = Comparison::new(results) {
         parts.extend(comparison_parts(&comparison));
     }
+    parts.push(guarantees::describe_differences(results).join("\n"));
     parts.push([results.notes.clone(), warnings::run_warnings(results)].concat().join("\n"));
     parts.retain(|part| !part.is_empty());
     parts.join("\n\n")
@@ -128,7 +127,7 @@ fn single_case_parts(case: &CaseResults<'_>) -> Vec<String> {
             vec![[""].into_iter().chain(columns.map(|column| column.heading)).map(str::to_owned).collect()];
         for point in shown.iter().filter(|point| !std::ptr::eq(**point, base)) {
             let differences =
-                columns.map(|column| column.format_difference(results, &base.runs, &point.runs).to_string());
+                columns.map(|column| column.format_difference(&base.runs, &point.runs).to_string());
             rows.push([format!("  {}", point.runs.arm.name)].into_iter().chain(differences).collect());
         }
         parts.push(format!(
@@ -172,6 +171,12 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
         parts.push("Warning: some cases are in only one of the experiments, so they are omitted, as is the comparison over all cases.".to_owned());
     } else if let Some((earlier, later)) = Comparison::new(before).zip(Comparison::new(after)) {
         parts.push(overall_comparison(&earlier, &later));
+    }
+    if before.metrics_version != after.metrics_version {
+        parts.push(format!(
+            "Warning: the two results define their metrics differently: {}. Run the older experiment again.",
+            warnings::OUTDATED_METRICS
+        ));
     }
     Ok(parts.join("\n\n"))
 }
@@ -274,10 +279,6 @@ mod tests {
     use super::*;
     use crate::experiment::{report::html::tests::overloaded_room_results, simulation::tests::results};
 
-    fn first_arm(results: &Results) -> String {
-        summary(results).lines().nth(1).unwrap().to_owned()
-    }
-
     #[test]
     fn table_has_a_line_for_each_arm() {
         let table = summary(&overloaded_room_results("one"));
@@ -292,7 +293,9 @@ mod tests {
         let arms = "[{name: a, room: {autoscaling: {maxReplicas: 9, objective: {waitingPercent: 1}}}}]";
         let text = summary(&results("{start: 150, stages: [{duration: 10m, target: 450}]}", arms, &[]));
         assert!(
-            text.contains("node minutes  cost / ideal  reconnects  scaling actions  peak nodes\n"),
+            text.contains(
+                "node minutes  cost / ideal  reconnects  scale-up time  scaling actions  peak nodes\n"
+            ),
             "{text}"
         );
         assert!(text.contains("utilisation") && text.contains("forecast error (WAPE)"), "{text}");
@@ -308,11 +311,12 @@ mod tests {
     #[test]
     fn comparison_shows_arms_before_and_after() {
         let (mut before, mut after) = (overloaded_room_results("one"), overloaded_room_results("one"));
-        (before.runs[0].summary.p99_ms, after.runs[0].summary.p99_ms) = (77.0, 2.0);
+        before.runs[0].summary.messages.p99_ms = Some(77.0);
+        after.runs[0].summary.messages.p99_ms = Some(2.0);
         let text = comparison(&before, &after).unwrap();
-        let lines: Vec<&str> = text.lines().collect();
-        assert!(lines[1].contains("before") && lines[1].contains("77.0 ms"), "{text}");
-        assert!(lines[2].contains("after") && lines[2].contains("2.0 ms"), "{text}");
+        let lines: Vec<&str> = text.lines().filter(|line| line.ends_with(" ms")).collect();
+        assert!(lines[0].contains("before") && lines[0].contains("77.0 ms"), "{text}");
+        assert!(lines[1].contains("after") && lines[1].contains("2.0 ms"), "{text}");
         assert!(
             comparison(&before, &overloaded_room_results("two"))
                 .unwrap_err()
@@ -322,12 +326,22 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_in_one_of_several_repeats_is_shown() {
+        let load = "{start: 50, stages: [{duration: 10s, target: 50}], visits: {stay: 1m}}";
+        let mut results = results(load, "[{name: a, room: {replicas: 1}}]", &["repeats: 3"]);
+        for (run, lost) in results.runs.iter_mut().zip([0, 7, 0]) {
+            run.summary.messages.lost_messages = Some(lost);
+        }
+        assert!(summary(&results).contains("lost messages\na                7\n"), "{}", summary(&results));
+    }
+
+    #[test]
     fn an_unrecovered_room_is_not_reported_as_message_loss() {
         let mut results = overloaded_room_results("one");
         assert!(!summary(&results).contains("at the end"), "clients wait because the node is full");
         results.runs[0].samples.iter_mut().skip(15).for_each(|sample| sample.totals.connected = 7);
         results.runs[0].unread_channels = 3;
-        assert!(first_arm(&results).ends_with(" unknown"));
+        assert!(summary(&results).contains("lost messages") && summary(&results).contains(" unknown"));
         assert!(summary(&results).contains("at the end, 7 of 300 clients were connected"));
         assert!(results.failure_message().unwrap().contains("3 channels"));
     }

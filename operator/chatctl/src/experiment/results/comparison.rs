@@ -181,13 +181,13 @@ impl<'a> Overall<'a> {
 
 fn outcomes_in<'a>(case: &CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> {
     let results = case.results;
-    let ParetoFront { mut points, max_waiting_percent } = ParetoFront::of(case);
+    let ParetoFront { mut points, max_waiting_percent, .. } = ParetoFront::of(case);
     points.retain(|point| !point.has_failed);
     let medians = |point: &Point<'_>| Medians {
         waiting: point.waiting,
         cost: point.cost,
-        cost_multiple: COST_MULTIPLE.median(results, &point.runs),
-        reconnects: RECONNECTS.median(results, &point.runs),
+        cost_multiple: COST_MULTIPLE.median(&point.runs),
+        reconnects: RECONNECTS.median(&point.runs),
     };
     let is_reference = |arm: &api::Arm| sweep::refers_to(reference, &arm.name);
     let reference_points = points.iter().filter(|point| is_reference(point.runs.arm));

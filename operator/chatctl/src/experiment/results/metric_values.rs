@@ -4,7 +4,7 @@
 use elasticity::statistics;
 
 use super::{ArmRuns, Results, Run};
-use crate::experiment::metrics::{COLUMNS, Column, MetricCategory, number_format::FormattedDifference};
+use crate::experiment::metrics::{COLUMNS, Column, MetricCategory, P99, number_format::FormattedDifference};
 
 /// Maximum percentage of a run's duration in which the SLO may be missed although the room has enough nodes.
 ///
@@ -12,23 +12,23 @@ use crate::experiment::metrics::{COLUMNS, Column, MetricCategory, number_format:
 const MAX_SLO_MISS_PERCENT: f64 = 10.0;
 
 impl Column {
-    /// Returns the columns for which at least one run has a value.
+    /// Returns the columns of the result files: those for which at least one run has a value, and those that the files
+    /// always have.
     pub(crate) fn available(results: &Results) -> impl Iterator<Item = &'static Self> {
-        let has_value =
-            |column: &&Self| results.runs.iter().any(|run| (column.value)(&run.summary).is_some());
-        COLUMNS.into_iter().filter(has_value)
+        let is_available = |column: &&Self| match column.category {
+            MetricCategory::Messages | MetricCategory::MessageCounts => {
+                column.key == P99.key || (!results.is_simulated() && results.has_current_metrics())
+            }
+            _ => results.runs.iter().any(|run| (column.value)(&run.summary).is_some()),
+        };
+        COLUMNS.into_iter().filter(is_available)
     }
 
     /// Returns the value of this metric for `run`, or `None` if the metric was not measured or is not valid
     /// for that run.
-    pub(crate) fn value_for(&self, results: &Results, run: &Run) -> Option<f64> {
-        let is_known = match self.category {
-            MetricCategory::General | MetricCategory::Forecast => true,
-            MetricCategory::Provisioning => !is_capacity_overstated(run),
-            // A latency of zero means that no message was acknowledged.
-            MetricCategory::Messages => !results.is_simulated() && run.summary.p99_ms > 0.0,
-        };
-        (self.value)(&run.summary).filter(|_| is_known)
+    pub(crate) fn value_for(&self, run: &Run) -> Option<f64> {
+        let is_invalid = self.category == MetricCategory::Provisioning && is_capacity_overstated(run);
+        (self.value)(&run.summary).filter(|_| !is_invalid)
     }
 
     /// Explains why this metric has no value for `runs`, or for a time window of `runs`.
@@ -38,11 +38,16 @@ impl Column {
             MetricCategory::Provisioning => {
                 "the needed nodes are unknown, because maxConnections is too high"
             }
-            MetricCategory::Messages if results.is_simulated() => {
-                "the simulation does not model messages: use `chatctl experiment run`, or remove the threshold"
+            MetricCategory::Messages | MetricCategory::MessageCounts | MetricCategory::Usage
+                if results.is_simulated() =>
+            {
+                "the simulation does not model messages, CPU or memory: use `chatctl experiment run`, or remove the threshold"
             }
-            MetricCategory::Messages => "no message was acknowledged",
-            MetricCategory::Forecast if self.median(results, runs).is_some() => {
+            MetricCategory::Messages => "no message was due",
+            MetricCategory::MessageCounts => "no message was due, or the messages could not be checked",
+            MetricCategory::Usage => "CPU and memory were not measured, or the room has no store",
+            MetricCategory::ScaleUp => "no scale-up completed",
+            MetricCategory::Forecast if self.median(runs).is_some() => {
                 "no forecast was both made and due within the time window while there were clients: make the window \
                  longer than the forecast horizon"
             }
@@ -54,28 +59,40 @@ impl Column {
     }
 
     /// Returns this metric's values for `runs` in ascending order. The list is empty if any run has no value.
-    pub(crate) fn sorted_values(&self, results: &Results, runs: &ArmRuns<'_>) -> Vec<f64> {
-        let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.value_for(results, run)).collect();
+    pub(crate) fn sorted_values(&self, runs: &ArmRuns<'_>) -> Vec<f64> {
+        let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.value_for(run)).collect();
         let mut values = values.unwrap_or_default();
         values.sort_by(f64::total_cmp);
         values
     }
 
-    pub(crate) fn median(&self, results: &Results, runs: &ArmRuns<'_>) -> Option<f64> {
-        statistics::median(&self.sorted_values(results, runs))
+    pub(crate) fn median(&self, runs: &ArmRuns<'_>) -> Option<f64> {
+        statistics::median(&self.sorted_values(runs))
     }
 
-    /// Formats the median of this metric over `runs`, or a dash if the median is unknown.
-    pub(crate) fn format_median(&self, results: &Results, runs: &ArmRuns<'_>) -> String {
-        self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.format.value(median))
+    /// Formats this metric for a table: its median over `runs`, or a dash if the median is unknown.
+    ///
+    /// Counts of messages are added up instead, because a median would hide a loss in one of several runs.
+    pub(crate) fn format_cell(&self, runs: &ArmRuns<'_>) -> String {
+        if self.category == MetricCategory::MessageCounts {
+            let total: f64 = runs.all.iter().filter_map(|run| self.value_for(run)).sum();
+            let is_complete = runs.all.iter().all(|run| self.value_for(run).is_some());
+            return match is_complete {
+                true => self.format.value(total),
+                false if total > 0.0 => format!("{} or more", self.format.value(total)),
+                false => "unknown".to_owned(),
+            };
+        }
+        self.median(runs).map_or_else(|| "–".to_owned(), |median| self.format.value(median))
     }
 
     /// Formats the confidence interval of the median. Returns `None` if there is no interval or its bounds
     /// are equal after rounding.
-    pub(crate) fn format_interval(&self, results: &Results, runs: &ArmRuns<'_>) -> Option<String> {
-        let (lower, upper) = statistics::median_confidence_interval(&self.sorted_values(results, runs))?;
+    pub(crate) fn format_interval(&self, runs: &ArmRuns<'_>) -> Option<String> {
+        let (lower, upper) = statistics::median_confidence_interval(&self.sorted_values(runs))?;
         let [lower, upper] = [lower, upper].map(|bound| self.format.value(bound));
-        (lower != upper).then(|| format!("{lower} – {upper}"))
+        (lower != upper && self.category != MetricCategory::MessageCounts)
+            .then(|| format!("{lower} – {upper}"))
     }
 
     /// Returns the mean difference in this metric between `runs` and `base`, with its confidence interval.
@@ -84,13 +101,12 @@ impl Column {
     /// there are too few pairs.
     pub(crate) fn paired_difference(
         &self,
-        results: &Results,
         base: &ArmRuns<'_>,
         runs: &ArmRuns<'_>,
     ) -> Option<statistics::Difference> {
         let pair_difference = |run: &&Run| {
             let partner = base.all.iter().find(|other| other.repeat == run.repeat)?;
-            Some(statistics::difference(self.value_for(results, run)?, self.value_for(results, partner)?))
+            Some(statistics::difference(self.value_for(run)?, self.value_for(partner)?))
         };
         let differences: Vec<f64> = runs.all.iter().filter_map(pair_difference).collect();
         statistics::Difference::from_paired_differences(&differences)
@@ -98,13 +114,8 @@ impl Column {
 
     /// Formats the mean difference in this metric between `runs` and `base`, with its confidence interval. An
     /// asterisk marks a statistically significant difference.
-    pub(crate) fn format_difference(
-        &self,
-        results: &Results,
-        base: &ArmRuns<'_>,
-        runs: &ArmRuns<'_>,
-    ) -> FormattedDifference {
-        match self.paired_difference(results, base, runs) {
+    pub(crate) fn format_difference(&self, base: &ArmRuns<'_>, runs: &ArmRuns<'_>) -> FormattedDifference {
+        match self.paired_difference(base, runs) {
             Some(difference) => self.format.confidence_interval(&difference, 0.0),
             None => FormattedDifference { mean: "–".to_owned(), interval: None },
         }

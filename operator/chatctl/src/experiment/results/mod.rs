@@ -4,6 +4,7 @@ pub(super) mod cases;
 pub(super) mod comparison;
 pub(super) mod conditions;
 pub(super) mod downsampling;
+pub(super) mod guarantees;
 pub(super) mod metric_values;
 pub(super) mod pareto;
 pub(super) mod simulation_check;
@@ -25,7 +26,7 @@ use elasticity::{
 use serde::{Deserialize, Serialize};
 
 use self::{
-    cases::CaseRecord, conditions::RunConditions, downsampling::SampleBudget,
+    cases::CaseRecord, conditions::RunConditions, downsampling::SampleBudget, guarantees::Guarantees,
     simulation_check::SimulationCheck,
 };
 use crate::experiment::{
@@ -35,6 +36,7 @@ use crate::experiment::{
         Experiment,
         arm::Arm,
         case::{Case, in_case},
+        ignored_fields::{IgnoredFields, Runner},
         parameters::Fields,
         thresholds::windows,
         warnings::settings_warnings,
@@ -42,6 +44,9 @@ use crate::experiment::{
 };
 
 pub(crate) const FILE: &str = "results.json";
+/// Version of the metrics' definitions. Increase it when a metric's value changes for the same run, and update
+/// [`warnings::OUTDATED_METRICS`].
+const METRICS_VERSION: u32 = 2;
 /// Number of seconds at the end of a run that are inspected to decide whether the room recovered from
 /// overload.
 const RECOVERY_WINDOW_SECONDS: f64 = 10.0;
@@ -54,6 +59,9 @@ const MIN_CONNECTED_FRACTION: f64 = 0.9;
 pub(crate) struct Results {
     /// Version of the `results.json` format.
     pub(crate) format: u32,
+    /// Version of the metrics' definitions. Result files without this key have version 1.
+    #[serde(default = "first_metrics_version")]
+    pub(crate) metrics_version: u32,
     pub(crate) name: String,
     pub(crate) experiment: ChatExperimentSpec,
     #[serde(default = "default_initial_state")]
@@ -79,9 +87,16 @@ pub(crate) struct Results {
     /// Warnings and caveats to display with the results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
+    /// Paths of the ChatRoom fields that the experiment sets, but that had no effect on its runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ignored_room_fields: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) failed: Vec<FailedRun>,
     pub(crate) runs: Vec<Run>,
+}
+
+fn first_metrics_version() -> u32 {
+    1
 }
 
 /// Returns the default for older result files, which have no `begin` key. Their runs always started cold: at
@@ -128,6 +143,12 @@ pub(crate) struct Run {
     /// Software versions and host load during the run. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) conditions: Option<RunConditions>,
+    /// `None` for a simulated run, and in older result files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) guarantees: Option<Guarantees>,
+    /// Descriptions of the exits of chat nodes that the experiment did not cause. The nodes were restarted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) node_exits: Vec<String>,
     /// The metrics of the time after the warm-up.
     pub(crate) summary: Summary,
     /// The metrics within the time windows of the experiment's thresholds.
@@ -199,6 +220,7 @@ impl Results {
         }
         Self {
             format: 1,
+            metrics_version: METRICS_VERSION,
             name: experiment.name.clone(),
             experiment: experiment.spec.clone(),
             begin: experiment.initial_state(),
@@ -209,9 +231,22 @@ impl Results {
             check: None,
             cores: std::thread::available_parallelism().map_or(0, NonZero::get),
             notes,
+            ignored_room_fields: Vec::new(),
             failed: Vec::new(),
             runs: Vec::new(),
         }
+    }
+
+    /// Records which fields of `experiment` the runner ignores. Returns the note that lists them.
+    pub(crate) fn set_ignored_fields(&mut self, experiment: &Experiment, runner: Runner) -> Option<String> {
+        let IgnoredFields { room, note } = runner.ignored_fields(experiment);
+        self.ignored_room_fields = room;
+        self.notes.extend(note.clone());
+        note
+    }
+
+    pub(crate) fn has_current_metrics(&self) -> bool {
+        self.metrics_version >= METRICS_VERSION
     }
 
     pub(crate) fn note_interruption(&mut self) {
@@ -252,10 +287,9 @@ impl Results {
     /// It fails if messages were lost, duplicated or reordered, if a channel's history could not be checked,
     /// or if one of the compared configurations (arms) failed to run.
     pub(crate) fn failure_message(&self) -> Option<String> {
-        let violations: usize = self.runs.iter().map(|run| run.violations.len()).sum();
+        let has_violations = self.runs.iter().any(|run| !run.violations.is_empty());
+        let violations = has_violations.then(|| "messages were lost, duplicated or reordered".to_owned());
         let unread: usize = self.runs.iter().map(|run| run.unread_channels).sum();
-        let violations =
-            (violations > 0).then(|| format!("{violations} messages were lost, duplicated or reordered"));
         let unread = (unread > 0).then(|| {
             format!(
                 "the history of {unread} channels could not be read, so they were not checked for lost messages"
@@ -281,9 +315,9 @@ impl FailedRun {
         self.case.as_deref() == case.name() && self.arm == arm.name
     }
 
-    /// Returns a message with the failed arm and its case, but without the cause.
+    /// Returns a message with the failed arm, its case and the cause.
     pub(crate) fn describe(&self) -> String {
-        format!("arm {:?} failed{}", self.arm, in_case(self.case.as_deref()))
+        format!("arm {:?} failed{}: {}", self.arm, in_case(self.case.as_deref()), self.cause)
     }
 }
 
@@ -305,6 +339,8 @@ impl Run {
             seed: Some(trial.seed()),
             capacity: trial.arm.capacity,
             conditions: None,
+            guarantees: None,
+            node_exits: Vec::new(),
             summary: recording.summary,
             windows: recording.windows,
             violations: Vec::new(),

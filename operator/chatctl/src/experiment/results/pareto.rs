@@ -4,11 +4,11 @@
 use std::borrow::Borrow;
 
 use api::ChatExperimentSpec;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
-use super::{ArmRuns, cases::CaseResults};
+use super::{ArmRuns, cases::CaseResults, thresholds};
 use crate::experiment::{
-    metrics::{COST, WAITING, number_format::NumberFormat},
+    metrics::{COST, P99, WAITING, number_format::NumberFormat},
     spec::{
         arm::{Arm, Scaler},
         sweep,
@@ -35,6 +35,8 @@ pub(crate) struct Point<'a> {
     /// Whether one of this experiment arm's runs failed. The point then reflects only the runs that
     /// completed.
     pub(crate) has_failed: bool,
+    /// Describes an objective other than the waiting time that the arm has missed.
+    other_miss: Option<String>,
     /// Parsed configuration of the experiment arm, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }
@@ -60,6 +62,8 @@ pub(crate) struct ParetoFront<'a> {
     pub(crate) points: Vec<Point<'a>>,
     /// Maximum percentage of time that clients may spend waiting for a connection.
     pub(crate) max_waiting_percent: f64,
+    /// Paths of the ChatRoom fields that had no effect on the runs, and are therefore not recommended.
+    ignored_room_fields: &'a [String],
 }
 
 /// Returns the experiment's objective: the percentage of time that clients may spend waiting for a connection.
@@ -89,6 +93,37 @@ fn scaler_label(arm: Option<&Arm>) -> &'static str {
     }
 }
 
+/// Describes the first objective other than the waiting time that the arm `runs` has missed: correct delivery, the
+/// latency objective, or a threshold. `arms` are all arms of the case.
+fn find_other_miss(case: &CaseResults<'_>, runs: &ArmRuns<'_>, arms: &[ArmRuns<'_>]) -> Option<String> {
+    let results = case.results;
+    if runs.all.iter().any(|run| !run.violations.is_empty() || run.unread_channels > 0) {
+        return Some("its messages were lost, duplicated or reordered, or could not be checked".to_owned());
+    }
+    let max_latency_ms = results.experiment.slo.as_ref().and_then(|slo| slo.acknowledged_within_milliseconds);
+    if let Some((limit, p99)) = max_latency_ms.map(f64::from).zip(P99.median(runs))
+        && p99 > limit
+    {
+        let p99 = P99.format.format_against_limit(p99, limit);
+        return Some(format!("its p99 latency is {p99}, above the objective of {limit} ms"));
+    }
+    thresholds::violations_of(case, runs, arms).into_iter().next()
+}
+
+/// Removes the field with the dotted `path` from `object`, and the objects that contained only that field. The objects
+/// that select a room's mode remain.
+fn remove_field(object: &mut Map<String, Value>, path: &str) {
+    let Some((key, rest)) = path.split_once('.') else {
+        object.remove(path);
+        return;
+    };
+    let Some(Value::Object(inner)) = object.get_mut(key) else { return };
+    remove_field(inner, rest);
+    if inner.is_empty() && !["stateful", "stateless"].contains(&key) {
+        object.remove(key);
+    }
+}
+
 impl Point<'_> {
     /// Returns whether this arm's configuration could be used in production.
     ///
@@ -98,7 +133,7 @@ impl Point<'_> {
     }
 
     /// Renders this arm's configuration as YAML. Returns `None` if the configuration could not be parsed.
-    fn config_snippet(&self) -> Option<ConfigSnippet> {
+    fn config_snippet(&self, ignored_room_fields: &[String]) -> Option<ConfigSnippet> {
         let arm = self.arm.as_ref()?;
         let (destination, value) = match &arm.scaler {
             Scaler::Hpa(hpa) => (
@@ -106,7 +141,13 @@ impl Point<'_> {
                 hpa.spec(arm.min_nodes, arm.max_nodes),
             ),
             Scaler::Program(policy) => ("an arm of an experiment", json!({"policy": policy})),
-            _ => ("the spec of your ChatRoom", json!(arm.raw_room)),
+            _ => {
+                let mut room = arm.raw_room.clone();
+                for path in ignored_room_fields {
+                    remove_field(&mut room, path);
+                }
+                ("the spec of your ChatRoom", json!(room))
+            }
         };
         Some(ConfigSnippet { destination, yaml: serde_yaml::to_string(&value).ok()? })
     }
@@ -115,18 +156,28 @@ impl Point<'_> {
 impl<'a> ParetoFront<'a> {
     pub(crate) fn of(case: &CaseResults<'a>) -> Self {
         let results = case.results;
+        let arms = case.by_arm();
         let point = |runs: ArmRuns<'a>| {
-            let (cost, waiting) = (COST.median(results, &runs)?, WAITING.median(results, &runs)?);
+            let (cost, waiting) = (COST.median(&runs)?, WAITING.median(&runs)?);
             let arm = Arm::from_spec(&results.experiment, runs.arm).ok();
             let group = sweep::sweep_name(&runs.arm.name).unwrap_or_else(|| scaler_label(arm.as_ref()));
             let has_failed = case.has_failed(&runs.arm.name);
-            Some(Point { runs, cost, waiting, group, is_on_front: false, has_failed, arm })
+            let other_miss = find_other_miss(case, &runs, &arms);
+            Some(Point { runs, cost, waiting, group, is_on_front: false, has_failed, other_miss, arm })
         };
         let mut points: Vec<_> = case.by_arm().into_iter().filter_map(point).collect();
         for point in non_dominated(points.iter_mut().filter(|point| point.is_deployable())) {
             point.is_on_front = true;
         }
-        Self { points, max_waiting_percent: max_waiting_percent(&results.experiment) }
+        Self {
+            points,
+            max_waiting_percent: max_waiting_percent(&results.experiment),
+            ignored_room_fields: &results.ignored_room_fields,
+        }
+    }
+
+    fn meets_waiting_objective(&self, point: &Point<'_>) -> bool {
+        point.is_deployable() && point.waiting <= self.max_waiting_percent
     }
 
     pub(crate) fn groups(&self) -> Vec<&'a str> {
@@ -139,8 +190,8 @@ impl<'a> ParetoFront<'a> {
         groups
     }
 
-    /// Returns the cheapest experiment arm of each group, sorted by ascending cost. Arms whose client waiting
-    /// time exceeds `max_waiting_percent` are ignored.
+    /// Returns the cheapest experiment arm of each group, sorted by ascending cost. Arms that have missed
+    /// any objective are ignored.
     ///
     /// A group consists of the arms of one parameter sweep, or of the arms with the same type of autoscaler.
     pub(crate) fn cheapest_per_group(&self) -> Vec<&Point<'a>> {
@@ -149,7 +200,7 @@ impl<'a> ParetoFront<'a> {
         let within_objective = || {
             self.points
                 .iter()
-                .filter(|point| point.is_deployable() && point.waiting <= self.max_waiting_percent)
+                .filter(|point| self.meets_waiting_objective(point) && point.other_miss.is_none())
         };
         let cheapest_in = |group| within_objective().filter(|point| point.group == group).min_by(order);
         let mut cheapest: Vec<_> = self.groups().into_iter().filter_map(cheapest_in).collect();
@@ -193,7 +244,7 @@ impl<'a> ParetoFront<'a> {
         ranked.into_iter().map(|(_, index)| &self.points[index]).collect()
     }
 
-    /// Recommends the cheapest configurations whose client waiting time is within `max_waiting_percent`.
+    /// Recommends the cheapest configurations that meet all objectives.
     ///
     /// The list is empty if the experiment compares fewer than two configurations that could be used in
     /// production.
@@ -203,7 +254,14 @@ impl<'a> ParetoFront<'a> {
             return Vec::new();
         }
         let (cheapest, objective) = (self.cheapest_per_group(), self.max_waiting_percent);
+        let exclusion = self.describe_exclusion(cheapest.first().copied());
         if cheapest.is_empty() {
+            if let Some(exclusion) = exclusion {
+                return vec![Recommendation {
+                    sentence: format!("No arm meets all objectives. {exclusion}"),
+                    yaml: None,
+                }];
+            }
             let closest = deployable().min_by(|a, b| a.waiting.total_cmp(&b.waiting)).map(|point| {
                 format!(
                     " The closest is {}, with {}.",
@@ -221,7 +279,12 @@ impl<'a> ParetoFront<'a> {
             let has_alternatives = deployable().filter(|other| other.group == point.group).count() > 1;
             let name = &point.runs.arm.name;
             let sentence = match rank {
-                0 => format!("The cheapest arm with at most {objective}% waiting is {name}."),
+                0 => match &exclusion {
+                    Some(exclusion) => {
+                        format!("{exclusion} The cheapest arm that meets all objectives is {name}.")
+                    }
+                    None => format!("The cheapest arm with at most {objective}% waiting is {name}."),
+                },
                 _ if !has_alternatives => return None,
                 _ => {
                     let extra = NumberFormat::percent(1).value(100.0 * (point.cost / cheapest[0].cost - 1.0));
@@ -232,7 +295,7 @@ impl<'a> ParetoFront<'a> {
                 }
             };
             let should_show_config = has_alternatives || self.points.len() > MAX_HIGHLIGHTED_ARMS;
-            Some(match point.config_snippet().filter(|_| should_show_config) {
+            Some(match point.config_snippet(self.ignored_room_fields).filter(|_| should_show_config) {
                 Some(ConfigSnippet { destination, yaml }) => Recommendation {
                     sentence: format!("{sentence} Use these settings in {destination}:"),
                     yaml: Some(yaml),
@@ -241,5 +304,21 @@ impl<'a> ParetoFront<'a> {
             })
         };
         cheapest.iter().copied().enumerate().filter_map(recommend).collect()
+    }
+
+    /// Explains why the cheapest arm within the waiting objective is not recommended. Returns `None` if no such arm is
+    /// cheaper than `recommended`.
+    fn describe_exclusion(&self, recommended: Option<&Point<'_>>) -> Option<String> {
+        let is_cheaper =
+            |point: &Point<'_>| recommended.is_none_or(|recommended| point.cost < recommended.cost);
+        let candidates =
+            self.points.iter().filter(|point| self.meets_waiting_objective(point) && is_cheaper(point));
+        let excluded = candidates.min_by(|a, b| a.cost.total_cmp(&b.cost))?;
+        Some(format!(
+            "The arm {} has at most {}% waiting, but {}.",
+            excluded.runs.arm.name,
+            self.max_waiting_percent,
+            excluded.other_miss.as_ref()?
+        ))
     }
 }

@@ -35,21 +35,23 @@ pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
 
 fn violations_in(case: &CaseResults<'_>) -> Vec<String> {
     let arms = case.by_arm();
+    arms.iter().flat_map(|runs| violations_of(case, runs, &arms)).collect()
+}
+
+/// Returns a description of each threshold that the arm `runs` violates. `arms` are all arms of the case.
+pub(super) fn violations_of(case: &CaseResults<'_>, runs: &ArmRuns<'_>, arms: &[ArmRuns<'_>]) -> Vec<String> {
+    let name = &runs.arm.name;
+    let thresholds = &case.results.experiment.thresholds;
     let mut violations = Vec::new();
-    for runs in &arms {
-        let name = &runs.arm.name;
-        for threshold in
-            case.results.experiment.thresholds.iter().filter(|threshold| applies_to_arm(threshold, name))
-        {
-            let base = arms.iter().find(|base| threshold.versus.as_ref() == Some(&base.arm.name));
-            if let Err(violation) = check_arm(case, threshold, runs, base) {
-                violations.push(format!(
-                    "{} of {name}{}{} {violation}",
-                    threshold.figure,
-                    in_case(case.name()),
-                    describe_window(threshold)
-                ));
-            }
+    for threshold in thresholds.iter().filter(|threshold| applies_to_arm(threshold, name)) {
+        let base = arms.iter().find(|base| threshold.versus.as_ref() == Some(&base.arm.name));
+        if let Err(violation) = check_arm(case, threshold, runs, base) {
+            violations.push(format!(
+                "{} of {name}{}{} {violation}",
+                threshold.figure,
+                in_case(case.name()),
+                describe_window(threshold)
+            ));
         }
     }
     violations
@@ -127,16 +129,16 @@ fn measure(
     };
     let restricted = restrict(runs)?;
     let in_window = ArmRuns { arm: runs.arm, all: restricted.iter().collect() };
-    let median = column.median(results, &in_window).ok_or_else(|| column.why_unavailable(results, runs))?;
+    let median = column.median(&in_window).ok_or_else(|| column.why_unavailable(results, runs))?;
     let Some(versus) = &threshold.versus else { return Ok(Measurement::Median(median)) };
 
     let base = base.ok_or_else(|| format!("the arm {versus} completed no run"))?;
     let restricted_base = restrict(base)?;
     let base_in_window = ArmRuns { arm: base.arm, all: restricted_base.iter().collect() };
-    let base_median = column.median(results, &base_in_window);
+    let base_median = column.median(&base_in_window);
     let base_median = base_median
         .ok_or_else(|| format!("in the arm {versus}: {}", column.why_unavailable(results, base)))?;
-    match column.paired_difference(results, &base_in_window, &in_window) {
+    match column.paired_difference(&base_in_window, &in_window) {
         Some(difference) => Ok(Measurement::EstimatedDifference(difference)),
         None if results.is_simulated() => {
             Ok(Measurement::ExactDifference(statistics::difference(median, base_median)))
@@ -186,7 +188,7 @@ mod tests {
         }
         let mut silent_room = results(STEADY, THREE_NODES, &["thresholds: [{figure: p99Ms, max: 99}]"]);
         silent_room.simulated_start_seconds = None;
-        assert!(check(&silent_room).unwrap_err().0.contains("no message was acknowledged"));
+        assert!(check(&silent_room).unwrap_err().0.contains("no message was due"));
     }
 
     #[test]

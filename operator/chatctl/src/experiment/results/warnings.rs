@@ -3,6 +3,10 @@
 use super::{Results, Run, conditions::RunConditions, metric_values::is_capacity_overstated};
 use crate::experiment::spec::case::in_case;
 
+/// Describes which metrics of versions before 0.7 have another definition than today's.
+pub(crate) const OUTDATED_METRICS: &str = "chatctl before 0.7 understated the p99 latency and SLO misses during outages, \
+    counted late messages as lost, gave each arm its own ideal cost, and simulated stateful rooms without a quorum";
+
 /// Returns warnings about failed arms and about conditions that may have distorted the results.
 pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
     let mut collapsed = results
@@ -41,9 +45,60 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
             run.cause
         )
     });
-    let others =
-        [collapsed, graceful_kills, busy_host_warning(results), overstated_capacity_warning(results)];
+    let outdated = (!results.has_current_metrics()).then(|| {
+        format!("These results have outdated metrics: {OUTDATED_METRICS}. Run the experiment again.")
+    });
+    let others = [
+        outdated,
+        violation_warning(results),
+        node_exit_warning(results),
+        unacknowledged_warning(results),
+        collapsed,
+        graceful_kills,
+        busy_host_warning(results),
+        overstated_capacity_warning(results),
+        unmeasured_usage_warning(results),
+    ];
     failed.chain(others.into_iter().flatten()).collect()
+}
+
+/// Returns the beginning of a sentence about `run`, such as `In arm "small", repeat 2`.
+fn in_run(run: &Run) -> String {
+    format!("In arm {:?}{}, repeat {}", run.arm, in_case(run.case.as_deref()), run.repeat)
+}
+
+fn violation_warning(results: &Results) -> Option<String> {
+    let (run, violation) = results.runs.iter().find_map(|run| Some((run, run.violations.first()?)))?;
+    Some(format!(
+        "{}, the check of the messages failed: {violation}. results.json lists all violations.",
+        in_run(run)
+    ))
+}
+
+fn node_exit_warning(results: &Results) -> Option<String> {
+    let (run, exit) = results.runs.iter().find_map(|run| Some((run, run.node_exits.first()?)))?;
+    let count: usize = results.runs.iter().map(|run| run.node_exits.len()).sum();
+    Some(format!("Chat nodes exited {count} time(s), and were restarted. {}, {exit}", in_run(run)))
+}
+
+fn unacknowledged_warning(results: &Results) -> Option<String> {
+    let count = |run: &Run| run.summary.messages.unacknowledged_messages.filter(|count| *count > 0);
+    let (run, count) = results.runs.iter().find_map(|run| Some((run, count(run)?)))?;
+    Some(format!(
+        "{}, {count} message(s) were never acknowledged. They count as waiting until the end of the run, so the latency \
+         and the longest write pause of such a run are lower bounds.",
+        in_run(run)
+    ))
+}
+
+fn unmeasured_usage_warning(results: &Results) -> Option<String> {
+    let is_unmeasured = |run: &&Run| run.conditions.is_some() && run.summary.usage.cpu_seconds.is_none();
+    let run = results.runs.iter().find(is_unmeasured).filter(|_| results.has_current_metrics())?;
+    Some(format!(
+        "{}, CPU and memory were not measured. That needs Linux on this host, or metrics-server in a cluster, and is not \
+         possible with an external store.",
+        in_run(run)
+    ))
 }
 
 fn is_disturbed(run: &Run) -> bool {

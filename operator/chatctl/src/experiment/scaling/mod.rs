@@ -64,21 +64,40 @@ pub(crate) struct BuiltInScaling {
     calendar: Calendar,
 }
 
+/// Returns how early an ideal autoscaler starts a node.
+fn default_lead(start_time: StartTime) -> Duration {
+    start_time.p95.max(Duration::from_secs(1))
+}
+
 impl Trial<'_> {
     pub(crate) fn seed(&self) -> u64 {
         self.experiment.seed(self.repeat)
     }
 
     fn hindsight(&self, lead: Option<Duration>) -> Hindsight {
-        let lead = lead.unwrap_or(self.start_time.p95.max(Duration::from_secs(1)));
+        let lead = lead.unwrap_or(default_lead(self.start_time));
         Hindsight::new(self.demand, self.arm.capacity, lead, required_nodes(&self.arm.room))
     }
 
     /// Returns the autoscaler whose cost is the baseline for the metric "cost / ideal".
+    ///
+    /// All arms of a case have the same baseline, so that equal costs give equal ratios. Where the arms differ, the
+    /// baseline has the largest nodes, the shortest start time and the smallest minimum size.
     pub(crate) fn ideal_autoscaler(&self) -> Hindsight {
+        let arms = || self.experiment.arms.iter();
+        let start_time_of = |arm: &Arm| self.case.start_time_of(arm);
+        let start_time = if arms().all(|arm| start_time_of(arm) == start_time_of(self.arm)) {
+            self.start_time
+        } else {
+            let start_times = arms().map(|arm| start_time_of(arm).unwrap_or(DEFAULT_START_TIME));
+            start_times.min_by_key(|time| time.p95).unwrap_or(self.start_time)
+        };
         let hindsight_lead =
             |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
-        self.hindsight(self.experiment.arms.iter().find_map(hindsight_lead).flatten())
+        let lead = arms().find_map(hindsight_lead).flatten().unwrap_or(default_lead(start_time));
+        let capacity = arms().map(|arm| arm.capacity).fold(1, u32::max);
+        let min_nodes = arms().map(|arm| required_nodes(&arm.room)).fold(u32::MAX, u32::min);
+        Hindsight::new(self.demand, capacity, lead, min_nodes)
     }
 
     pub(crate) fn metrics_config(&self) -> MetricsConfig {

@@ -29,6 +29,7 @@ use crate::experiment::{
         Experiment,
         arm::{Arm, Scaler},
         case::Case,
+        ignored_fields::Runner,
     },
 };
 
@@ -37,18 +38,6 @@ const MAX_NODES: u32 = 100_000;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum number of runs per core in a batch of cases, so that cores are rarely idle at the end of a batch.
 const MIN_BATCH_RUNS_PER_CORE: usize = 8;
-
-/// Paths of the ChatRoom fields that the simulation ignores, because it does not model pods, CPU, storage or
-/// messages.
-const IGNORED_FIELDS: [&str; 7] = [
-    "node.workers",
-    "node.resources",
-    "mode.stateless.shards",
-    "mode.stateful.shards",
-    "mode.stateful.storage",
-    "podTemplate",
-    "networkPolicy",
-];
 
 pub(crate) enum SimulationError {
     Interrupted,
@@ -105,6 +94,7 @@ pub(crate) fn simulate(
     let run_count = budget.run_count;
     let mut results = Results::new(experiment, budget);
     results.simulated_start_seconds = Some(start_time.median.as_secs_f64());
+    results.set_ignored_fields(experiment, Runner::Simulation);
     results.notes.extend(model_limitations(experiment));
 
     // The cases run in batches, so that the samples that no chart needs are freed early.
@@ -214,6 +204,7 @@ fn record_run(
         rebalance_rate: arm.room.node.rebalance_rate,
         messages_per_second: case.load.messages_per_second,
         is_stateful: arm.is_stateful(),
+        tolerated_failures: api::scaling::required_nodes(&arm.room) / 2,
     };
     let mut controller = SupervisedScaling { scaling, is_interrupted };
     simulation::simulate(&scenario, trial.recorder(intervals), &mut controller)
@@ -263,30 +254,16 @@ fn repeats(experiment: &Experiment, case: &Case) -> u32 {
     if is_stochastic { experiment.spec.repeats } else { 1 }
 }
 
-/// Returns notes for the user about settings that the simulation ignores or only approximates.
+/// Returns notes for the user about what the simulation only approximates.
 fn model_limitations(experiment: &Experiment) -> Vec<String> {
     let Experiment { spec, arms, cases, .. } = experiment;
-    let configured_paths: Vec<String> = arms.iter().flat_map(Arm::explicit_field_paths).collect();
-    let is_configured = |field: &&str| configured_paths.iter().any(|path| path.starts_with(field));
-    let mut ignored: Vec<String> =
-        IGNORED_FIELDS.into_iter().filter(is_configured).map(|field| format!("room.{field}")).collect();
-    if spec.slo.as_ref().is_some_and(|slo| slo.acknowledged_within_milliseconds.is_some()) {
-        ignored.push("slo.acknowledgedWithinMilliseconds (only connections count for the SLO)".to_owned());
-    }
-    if spec.all_loads().any(|load| load.channel_size != api::Load::DEFAULT_CHANNEL_SIZE) {
-        ignored.push("load.channelSize".to_owned());
-    }
-    if spec.all_loads().any(|load| load.resources.is_some()) {
-        ignored.push("load.resources".to_owned());
-    }
     let unrepeated = cases.iter().filter(|case| repeats(experiment, case) < spec.repeats).count();
     let scope =
         if unrepeated < cases.len() { format!(" in {unrepeated} of the cases") } else { String::new() };
     let notes = [
-        (!ignored.is_empty()).then(|| format!("The simulation does not model messages, CPU or pods, so it ignores {}.", ignored.join(", "))),
         arms.iter().any(Arm::is_stateful).then(|| {
-            "A simulated stateful room keeps its minimum size and removes its newest node first. Raft elections and shard \
-             transfers are not simulated, so include the transfer time in the arm's nodeStart."
+            "A simulated stateful room loses its quorum whenever more nodes are down than it tolerates. Its new members \
+             have no history to copy: for a room with a long history, add the time of that copy to the arm's nodeStart."
                 .to_owned()
         }),
         (unrepeated > 0).then(|| {

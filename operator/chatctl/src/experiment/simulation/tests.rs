@@ -318,3 +318,36 @@ fn validation_fails_without_suitable_real_runs() {
         assert!(error.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn equal_costs_have_equal_multiples_of_the_ideal_cost() {
+    let arms = "[{name: stateless, room: {replicas: 3}}, {name: stateful, room: {replicas: 3, mode: {stateful: {}}}}, \
+                {name: small, room: {replicas: 3, node: {maxConnections: 30}}}]";
+    let results = results("{start: 60, stages: [{duration: 50s, target: 60}]}", arms, &[]);
+    let multiples: Vec<_> = summaries(&results).iter().map(|summary| summary.cost_multiple).collect();
+    assert_eq!(multiples, [Some(3.0); 3]);
+}
+
+#[test]
+fn an_arm_that_missed_any_objective_is_not_recommended() {
+    let load = "{start: 60, stages: [{duration: 50s, target: 60}]}";
+    let arms = "[{name: fixed, room: {replicas: [1, 2], node: {resources: {limits: {memory: 8Mi}}}}}]";
+    let mut results = results(load, arms, &["slo: {acknowledgedWithinMilliseconds: 500}"]);
+    let text = terminal::summary(&results);
+    assert!(
+        text.contains("replicas: 1\n") && !text.contains("8Mi"),
+        "an ignored field is not recommended: {text}"
+    );
+
+    results.runs[0].summary.messages.p99_ms = Some(501.0);
+    let text = terminal::summary(&results);
+    assert!(text.contains("its p99 latency is 501 ms") && text.contains("replicas: 2\n"), "{text}");
+
+    results.runs[1].violations.push("#a has 1 lost message(s)".to_owned());
+    let text = terminal::summary(&results);
+    assert!(text.contains("No arm meets all objectives") && !text.contains("Use these settings"), "{text}");
+
+    let with_threshold = self::results(load, arms, &["thresholds: [{figure: utilisationPercent, max: 50}]"]);
+    let text = terminal::summary(&with_threshold);
+    assert!(text.contains("above the maximum of 50%") && text.contains("replicas: 2\n"), "{text}");
+}

@@ -6,6 +6,7 @@ use std::{sync::atomic::AtomicBool, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use elasticity::{
     recorder::{Intervals, StartTimeTracker},
+    simulation::MEMBER_JOIN_SECS,
     start_time::StartTime,
     statistics::median,
 };
@@ -36,8 +37,15 @@ fn startup_times(run: &Run) -> Vec<f64> {
     })
 }
 
-fn median_startup_seconds<'a>(runs: impl Iterator<Item = &'a Run>) -> Option<f64> {
-    let mut all: Vec<f64> = runs.flat_map(startup_times).collect();
+/// Returns the median startup time in `runs`. It excludes the time in which the node of a stateful room joins the other
+/// members, because the simulation adds that time.
+fn median_startup_seconds<'a>(experiment: &Experiment, runs: impl Iterator<Item = &'a Run>) -> Option<f64> {
+    let mut all = Vec::new();
+    for run in runs {
+        let is_stateful = experiment.arms.iter().any(|arm| arm.name == run.arm && arm.is_stateful());
+        let join_seconds = if is_stateful { MEMBER_JOIN_SECS as f64 } else { 0.0 };
+        all.extend(startup_times(run).into_iter().map(|seconds| (seconds - join_seconds).max(0.0)));
+    }
     all.sort_by(f64::total_cmp);
     median(&all).filter(|seconds| (0.0..1e6).contains(seconds))
 }
@@ -63,7 +71,7 @@ pub(super) fn compare_with_real_runs(measured: &Results) -> Result<SimulationChe
     );
     let mut experiment = Experiment::from_spec(measured.name.clone(), measured.experiment.clone())?;
     experiment.spec.begin = Some(measured.begin);
-    let start_seconds = median_startup_seconds(measured.runs.iter().filter(|run| has_scaled(run))).context(
+    let start_seconds = median_startup_seconds(&experiment, measured.runs.iter().filter(|run| has_scaled(run))).context(
         "no room scaled up in these results, so they cannot validate the simulation: run an experiment with an \
          autoscaler and a rising load",
     )?;
@@ -82,8 +90,12 @@ pub(super) fn compare_with_real_runs(measured: &Results) -> Result<SimulationChe
         let mut pairs = Vec::new();
         for real in measured.runs.iter().filter(|run| run.arm == arm.name) {
             let others = measured.runs.iter().filter(|run| !std::ptr::eq(*run, real));
-            let fitted =
-                || Some(StartTime::constant(Duration::from_secs_f64(median_startup_seconds(others)?)));
+            let fitted = || {
+                Some(StartTime::constant(Duration::from_secs_f64(median_startup_seconds(
+                    &experiment,
+                    others,
+                )?)))
+            };
             let case = experiment.cases.iter().find(|case| case.name() == real.case.as_deref());
             let case = case.context(
                 "a run belongs to a case that the experiment does not have: run the experiment again",
@@ -105,7 +117,7 @@ pub(super) fn compare_with_real_runs(measured: &Results) -> Result<SimulationChe
             }
             has_checked_scaling |= has_scaled(real) && !matches!(arm.scaler, Scaler::Hindsight { .. });
         }
-        match compare_arm(&arm.name, measured, &pairs) {
+        match compare_arm(&arm.name, &pairs) {
             Some(checked) => arms.push(checked),
             None => left_out.push(arm.name.clone()),
         }
@@ -119,11 +131,11 @@ pub(super) fn compare_with_real_runs(measured: &Results) -> Result<SimulationChe
 }
 
 /// Compares the runs of one arm. Each pair consists of a real run and its simulation.
-fn compare_arm(arm: &str, measured: &Results, pairs: &[(&Run, Run)]) -> Option<ArmComparison> {
+fn compare_arm(arm: &str, pairs: &[(&Run, Run)]) -> Option<ArmComparison> {
     let figures = COLUMNS.into_iter().filter(|column| column.can_be_simulated()).filter_map(|column| {
         Some(MetricComparison {
             key: column.key.to_owned(),
-            real: mean(pairs.iter().filter_map(|(real, _)| column.value_for(measured, real)))?,
+            real: mean(pairs.iter().filter_map(|(real, _)| column.value_for(real)))?,
             simulated: mean(pairs.iter().filter_map(|(_, simulated)| (column.value)(&simulated.summary)))?,
         })
     });

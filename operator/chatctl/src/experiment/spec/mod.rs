@@ -3,6 +3,7 @@
 pub(super) mod arm;
 pub(super) mod case;
 pub(super) mod hpa;
+pub(super) mod ignored_fields;
 pub(super) mod limits;
 pub(super) mod parameters;
 pub(super) mod sweep;

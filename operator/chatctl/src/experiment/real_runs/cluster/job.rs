@@ -35,7 +35,7 @@ use crate::experiment::{
     report::{decisions, files, terminal},
     results::{Results, downsampling::SampleBudget, thresholds},
     scaling::Trial,
-    spec::{Experiment, limits},
+    spec::{Experiment, ignored_fields::Runner, limits},
 };
 
 /// Minimum interval between progress updates to the ChatExperiment's status.
@@ -110,10 +110,7 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
         state: Mutex::default(),
     };
     let outcome = in_cluster.run(resource).await;
-    let leftover_room = in_cluster.state().current_room.take();
-    if let Some(room) = leftover_room {
-        room::delete_room(&in_cluster.client, namespace, &room, &in_cluster.job_owner_ref).await?;
-    }
+    in_cluster.clean_up().await?;
     let phase = match &outcome {
         Ok(message) => Phase::Complete(message.clone()),
         Err(error) => Phase::Failed(format!("{error:#}")),
@@ -128,18 +125,21 @@ impl InCluster {
         let experiment = Experiment::from_spec(self.experiment.clone(), resource.spec)?;
         limits::ensure_fits_cluster(&experiment)?;
         let mut results = Results::new(&experiment, SampleBudget::for_all_repeats(&experiment));
+        results.set_ignored_fields(&experiment, Runner::Cluster);
         let interrupted = run_all(&experiment, self, &mut results).await;
         let report_location =
             format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
         let partial_results =
             if results.runs.is_empty() { "there are no results".to_owned() } else { report_location.clone() };
         let interrupted = interrupted.with_context(|| partial_results.clone())?;
-        println!("{}", terminal::summary(&results));
+        if !results.runs.is_empty() {
+            println!("{}", terminal::summary(&results));
+        }
         ensure!(!interrupted, "the experiment was interrupted; {partial_results}");
         let failure =
             results.failure_message().or_else(|| Some(thresholds::check(&results).err()?.to_string()));
         if let Some(failure) = failure {
-            bail!("{failure}; {report_location}");
+            bail!("{failure}; {partial_results}");
         }
         Ok(report_location)
     }
@@ -187,6 +187,11 @@ impl Environment for InCluster {
         let names = (name.as_str(), self.experiment.as_str(), &self.job_owner_ref);
         let progress = async |text: &str| self.report_progress(text).await;
         ClusterRoom::start(&self.client, &self.namespace, names, trial, progress).await
+    }
+
+    async fn clean_up(&self) -> Result<()> {
+        let Some(room) = self.state().current_room.take() else { return Ok(()) };
+        room::delete_room(&self.client, &self.namespace, &room, &self.job_owner_ref).await
     }
 
     async fn report_progress(&self, text: &str) {

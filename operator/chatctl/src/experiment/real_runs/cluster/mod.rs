@@ -5,3 +5,4 @@ mod hpa;
 pub(crate) mod job;
 pub(crate) mod manifest;
 mod room;
+mod usage;

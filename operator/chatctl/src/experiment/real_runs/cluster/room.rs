@@ -4,6 +4,7 @@
 //! because clusters do not provide that metric by default. Autoscaling starts together with the load.
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -21,6 +22,7 @@ use elasticity::{
     controller::{self, Controller, OPERATOR_DOWNTIME},
     recorder::Recorder,
     sample::Node,
+    usage::RoomUsage,
 };
 use futures::future::join_all;
 use harness::{Deadline, admin::Admin};
@@ -46,9 +48,11 @@ use workloads::pods;
 use super::{
     decisions::{ObservedChanges, PublishedDecision},
     hpa::ClusterHpa,
+    usage::UsageMeter,
 };
 use crate::experiment::{
     real_runs::{admin::admin_request, conditions, environment::Room},
+    results::guarantees::Guarantees,
     scaling::{Scaling, Trial},
     spec::{
         arm::{Arm, Scaler},
@@ -64,6 +68,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 ///
 /// All clients have disconnected by then, so no time is needed for draining.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Time for which a run waits until the metrics API reports the pods of its room.
+const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Maximum duration of a Kubernetes API server outage that an experiment tolerates.
 const MAX_API_OUTAGE: Duration = Duration::from_secs(30);
@@ -89,6 +96,9 @@ pub(crate) struct ClusterRoom {
     changes: ObservedChanges,
     /// Time of the run at which an emulated restart of the operator ends, if one is in progress.
     operator_resumes_at: Option<Duration>,
+    usage: UsageMeter,
+    /// Descriptions of the exits after which Kubernetes has restarted a chat node, keyed by container ID.
+    node_exits: BTreeMap<String, String>,
 }
 
 /// Builds the ChatRoom object for one experiment run, overriding the settings that the experiment depends on.
@@ -166,6 +176,14 @@ impl ClusterRoom {
             lookup_host((host.as_str(), port)).await.with_context(|| format!("cannot resolve {host}"))?;
         let address =
             address.into_iter().next().with_context(|| format!("{host} did not resolve to any address"))?;
+        let usage = UsageMeter::new(client.clone(), namespace, name, &arm.room.mode);
+        let ready_at = Instant::now();
+        while ready_at.elapsed() < FIRST_METRICS_TIMEOUT
+            && usage.awaits_first_metrics(trial.initial_replicas()).await
+        {
+            progress(&format!("{}: waiting for the first metrics of the pods", arm.name)).await;
+            sleep(POLL_INTERVAL).await;
+        }
         let scaling = match arm.scaler {
             Scaler::BuiltIn { .. } => Scaling::None,
             _ => trial.scaling()?,
@@ -185,6 +203,8 @@ impl ClusterRoom {
             published_decision: None,
             changes: ObservedChanges::new(trial.initial_replicas()),
             operator_resumes_at: None,
+            usage,
+            node_exits: BTreeMap::new(),
         })
     }
 
@@ -337,6 +357,7 @@ impl Room for ClusterRoom {
             matches!(phase, Some("Failed" | "Succeeded"))
         };
         let running: Vec<&Pod> = pods.iter().filter(|pod| !has_terminated(pod)).collect();
+        self.node_exits.extend(running.iter().filter_map(|pod| latest_node_exit(pod)));
         let counts = join_all(running.iter().map(|pod| fetch_connection_count(pod))).await;
         let previous_nodes = std::mem::take(&mut self.nodes);
         for (pod, connections) in running.into_iter().zip(counts) {
@@ -415,6 +436,19 @@ impl Room for ClusterRoom {
         [node].into_iter().chain(images).chain([operator]).chain(kubernetes).collect()
     }
 
+    async fn guarantees(&self) -> Option<Guarantees> {
+        let durability = self.rooms().get(&self.name).await.ok()?.status?.guarantees?.durability?;
+        Some(Guarantees::new(&self.arm.room.mode, durability))
+    }
+
+    async fn measure_usage(&mut self) -> Option<RoomUsage> {
+        self.usage.measure().await
+    }
+
+    fn node_exits(&self) -> Vec<String> {
+        self.node_exits.values().cloned().collect()
+    }
+
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         let chosen: Vec<&Node> = self.nodes.iter().filter(|node| node.serves).take(nodes as usize).collect();
         let all = self.pods().await?;
@@ -484,6 +518,16 @@ pub(crate) async fn delete_room(
             Err(simplify_kube_error(error)).with_context(|| format!("cannot delete the ChatRoom {name}"))
         }
     }
+}
+
+/// Returns the container ID and a description of the exit after which Kubernetes last restarted the chat node of `pod`.
+fn latest_node_exit(pod: &Pod) -> Option<(String, String)> {
+    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
+    let node = containers.iter().find(|container| container.name == names::NODE_CONTAINER)?;
+    let exit = node.last_state.as_ref()?.terminated.as_ref()?;
+    let reason = exit.reason.as_deref().unwrap_or("no reason");
+    let description = format!("chat node {} exited (exit code {}, {reason})", pod.name_any(), exit.exit_code);
+    Some((exit.container_id.clone()?, description))
 }
 
 /// Reads a chat node's connection count from its metrics endpoint. Returns `None` if the node is unreachable.

@@ -93,13 +93,11 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
     let mut search = CapacitySearch { room, population, max_latency_ms };
     let mut calibration = search.find_capacity(case.load.channel_size).await?;
     calibration.clients /= max_nodes;
-    let violations = search.population.check().await?.violations;
-    if !violations.is_empty() {
-        bail!(
-            "{} messages were lost, duplicated or reordered. First violation: {}",
-            violations.len(),
-            violations[0]
-        );
+    if let Some(exit) = search.room.node_exits().first() {
+        bail!("the capacity is unknown, because {exit}");
+    }
+    if let Some(violation) = search.population.check(Instant::now()).await?.violations.first() {
+        bail!("messages were lost, duplicated or reordered. First violation: {violation}");
     }
     println!("{}", calibration.describe(arm, &case.load, max_latency_ms));
     Ok(())
@@ -178,7 +176,7 @@ impl CapacitySearch {
             self.room.observe().await?;
             let totals = self.population.collect_metrics(second).totals(start.elapsed(), &self.room.nodes());
             missed_seconds += usize::from(!totals.meets_slo(Some(self.max_latency_ms)));
-            worst_p99_ms = worst_p99_ms.max(totals.p99_ms);
+            worst_p99_ms = worst_p99_ms.max(totals.p99_ms.unwrap_or_default());
         }
         let cores = std::thread::available_parallelism()?.get() as f64;
         let idle_percent = before.zip(read_cpu_idle_time()).map(|(before, after)| {

@@ -12,7 +12,7 @@ use harness::{
     admin::{AdminError, StatusCode},
     node::raft_log,
     process::Process,
-    valkey, wait_until,
+    valkey,
 };
 
 use super::node::LocalNode;
@@ -20,7 +20,8 @@ use crate::experiment::real_runs::admin::admin_request;
 
 /// Prepares the storage for a room's replicated log and returns its configuration.
 ///
-/// For a stateless room, this starts a Valkey server and also returns the server's process.
+/// For a stateless room, this starts a Valkey server and also returns the server's process. Like a managed
+/// store, the server fsyncs every write.
 pub(super) fn start(
     mode: &Mode,
     directory: &Path,
@@ -34,7 +35,7 @@ pub(super) fn start(
         Mode::Stateless(stateless) => {
             let (address, url_file) = (harness::reserve(), directory.join("url"));
             let store =
-                valkey::start(address, directory, &["--appendonly", "yes", "--appendfsync", "everysec"])?;
+                valkey::start(address, directory, &["--appendonly", "yes", "--appendfsync", "always"])?;
             fs::write(&url_file, format!("redis://{address}\n"))?;
             let log =
                 StoreLog { shards: stateless.shards, room: "experiment".to_owned(), url_file, ca_file: None };
@@ -43,12 +44,12 @@ pub(super) fn start(
     }
 }
 
-pub(super) async fn bootstrap(admin_address: SocketAddr) -> Result<()> {
-    admin_request(admin_address, |admin| {
-        let member = wait_until("the first node reports its member ID", || admin.member_id())?;
-        admin.bootstrap(&member).context("cannot bootstrap the room")
-    })
-    .await
+/// Bootstraps the room's Raft groups on `node`, which must have reported its member ID.
+pub(super) async fn bootstrap(node: &LocalNode) -> Result<()> {
+    let member = node.member_id().context("the node has not reported its member ID")?.to_owned();
+    admin_request(node.spec.admin, move |admin| admin.bootstrap(&member))
+        .await
+        .context("cannot bootstrap the room")
 }
 
 /// Asks the chat node at `peer_admin` to remove `node` from the Raft membership.

@@ -6,6 +6,7 @@ mod cpu_limit;
 mod log;
 mod node;
 mod room;
+mod usage;
 
 use std::{
     env,
@@ -23,7 +24,7 @@ use crate::experiment::{
     report::{files, report_outcome},
     results::{Results, downsampling::SampleBudget},
     scaling::Trial,
-    spec::{self, Experiment, limits, warnings::settings_warnings},
+    spec::{self, Experiment, ignored_fields::Runner, limits, warnings::settings_warnings},
 };
 
 #[derive(Args)]
@@ -47,11 +48,12 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
     experiment.arms.iter().try_for_each(|arm| limits::ensure_runs_on(env::consts::OS, arm))?;
     let host = Host::new(options.chat_node.as_deref(), &options.out)?;
     eprintln!("{}: {}", experiment.name, describe_duration(&experiment));
-    for warning in settings_warnings(&experiment) {
+    let mut results = Results::new(&experiment, SampleBudget::for_all_repeats(&experiment));
+    let ignored_note = results.set_ignored_fields(&experiment, Runner::Local);
+    for warning in settings_warnings(&experiment).into_iter().chain(ignored_note) {
         eprintln!("{warning}");
     }
 
-    let mut results = Results::new(&experiment, SampleBudget::for_all_repeats(&experiment));
     let is_interrupted = run_all(&experiment, &host, &mut results).await?;
     report_outcome(&results, &options.out, is_interrupted)
 }
@@ -88,6 +90,11 @@ impl Environment for Host {
 
     async fn start_room(&self, trial: &Trial<'_>) -> Result<LocalRoom> {
         LocalRoom::start(&self.node_binary, trial).await
+    }
+
+    /// Does nothing, because dropping a [`LocalRoom`] stops its processes.
+    async fn clean_up(&self) -> Result<()> {
+        Ok(())
     }
 
     async fn report_progress(&self, text: &str) {

@@ -6,10 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use autoscaler::Load;
 use contract::{
     config::NodeConfig,
+    process::is_audit_line,
     status::{Membership, NodeState, NodeStatus},
 };
 use elasticity::rollout::{self, NodeProgress};
@@ -24,6 +25,13 @@ const SPAWN_LEAD_TIME: Duration = Duration::from_millis(1_500);
 /// count as ready at the nearest poll instead of the next one.
 const HALF_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Delay before the second restart of a node that keeps exiting. As in Kubernetes, the first restart is immediate, and
+/// the delay doubles up to [`MAX_RESTART_DELAY`].
+const INITIAL_RESTART_DELAY: Duration = Duration::from_secs(10);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(300);
+/// Running time after which a node's next restart is immediate again.
+const RESTART_DELAY_RESET_TIME: Duration = Duration::from_secs(600);
+
 pub(super) struct LocalNode {
     pub(super) spec: NodeSpec,
     instance: Option<Node>,
@@ -34,6 +42,16 @@ pub(super) struct LocalNode {
     pub(super) is_outdated: bool,
     /// Latest status reported by the node, or `None` before its first response.
     pub(super) status: Option<NodeStatus>,
+    /// Delay before the node is restarted if its process exits unexpectedly.
+    restart_delay: Duration,
+}
+
+/// How a node's process has ended.
+pub(super) enum Exit {
+    /// The node has stopped, as its room requested.
+    Requested,
+    /// The node has exited by itself. The text has its exit status and its last log line.
+    Unexpected(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +68,19 @@ pub(super) enum Phase {
 impl LocalNode {
     pub(super) fn new(spec: NodeSpec, start_time: Duration) -> Self {
         let ready_at = Instant::now() + start_time.saturating_sub(HALF_POLL_INTERVAL);
-        Self { spec, instance: None, ready_at, phase: Phase::Active, is_outdated: false, status: None }
+        Self {
+            spec,
+            instance: None,
+            ready_at,
+            phase: Phase::Active,
+            is_outdated: false,
+            status: None,
+            restart_delay: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn process(&self) -> Option<&Process> {
+        Some(&self.instance.as_ref()?.process)
     }
 
     pub(super) fn has_process(&self) -> bool {
@@ -83,6 +113,11 @@ impl LocalNode {
 
     pub(super) fn connections(&self) -> u32 {
         self.status.as_ref().map_or(0, |status| status.connections)
+    }
+
+    /// Returns the node's member ID, once the node has opened its log.
+    pub(super) fn member_id(&self) -> Option<&str> {
+        Some(self.status.as_ref()?.member.as_str()).filter(|id| !id.is_empty())
     }
 
     pub(super) fn membership(&self) -> Option<Membership> {
@@ -122,7 +157,7 @@ impl LocalNode {
         self.stop_process()
     }
 
-    /// Stops the node gracefully. Its room starts the node again once [`Self::has_exited`].
+    /// Stops the node gracefully. Its room starts the node again once [`Self::check_exit`] reports its exit.
     pub(super) fn restart(&mut self) -> Result<()> {
         self.phase = Phase::Restarting;
         self.stop_process()
@@ -136,20 +171,32 @@ impl LocalNode {
         self.instance.as_ref().map_or(Ok(()), |running| running.process.signal(Signal::TERM))
     }
 
-    /// Returns whether the node has terminated. Fails if its process exited unexpectedly or with an error
-    /// status.
-    pub(super) fn has_exited(&mut self) -> Result<bool> {
-        let Some(running) = &mut self.instance else { return Ok(self.is_stopping()) };
-        let Some(status) = running.process.exit_status() else { return Ok(false) };
-        if self.phase == Phase::Active || !status.success() {
-            let log = running.log_output();
-            bail!(
-                "chat node {} exited unexpectedly ({status}); last log line: {}",
-                self.spec.name,
-                log.lines().last().unwrap_or("(none)")
-            );
+    /// Returns how the node has exited, or `None` if it has not. After an unexpected exit, [`Self::start_if_due`]
+    /// starts the node again.
+    pub(super) fn check_exit(&mut self) -> Option<Exit> {
+        let is_stopping = self.is_stopping();
+        let Some(running) = &mut self.instance else { return is_stopping.then_some(Exit::Requested) };
+        let status = running.process.exit_status()?;
+        // A Raft member exits by itself once it has handed over its shards.
+        if is_stopping || (self.phase == Phase::HandingOver && status.success()) {
+            return Some(Exit::Requested);
         }
-        Ok(true)
+        let log = running.log_output();
+        let last_line = log.lines().rfind(|line| !is_audit_line(line)).unwrap_or("(none)");
+        let description =
+            format!("chat node {} exited ({status}); last log line: {last_line}", self.spec.name);
+        self.schedule_restart();
+        Some(Exit::Unexpected(description))
+    }
+
+    fn schedule_restart(&mut self) {
+        if self.ready_at.elapsed() >= RESTART_DELAY_RESET_TIME {
+            self.restart_delay = Duration::ZERO;
+        }
+        self.instance = None;
+        self.status = None;
+        self.ready_at = Instant::now() + self.restart_delay;
+        self.restart_delay = (2 * self.restart_delay).clamp(INITIAL_RESTART_DELAY, MAX_RESTART_DELAY);
     }
 }
 
@@ -159,5 +206,5 @@ fn limit_cpu(process: &Process, millicores: u32) -> Result<()> {
     #[cfg(target_os = "linux")]
     return super::cpu_limit::spawn_limiter(process, millicores);
     #[cfg(not(target_os = "linux"))]
-    bail!("CPU limits require Linux")
+    anyhow::bail!("CPU limits require Linux")
 }

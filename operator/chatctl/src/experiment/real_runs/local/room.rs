@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use autoscaler::{ClientMove, Observation, REBALANCE_INTERVAL, Rebalance, Saturation};
 use clients::endpoints::{Endpoint, Endpoints};
 use contract::{
@@ -21,6 +21,7 @@ use elasticity::{
     recorder::Recorder,
     rollout::Strategy,
     sample::Node,
+    usage::RoomUsage,
 };
 use futures::future::join_all;
 use harness::{
@@ -34,10 +35,12 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{
     log,
-    node::{LocalNode, Phase},
+    node::{Exit, LocalNode, Phase},
+    usage::UsageMeter,
 };
 use crate::experiment::{
     real_runs::{admin::admin_request, conditions, environment::Room},
+    results::guarantees::Guarantees,
     scaling::{Scaling, Trial},
     spec::arm::Arm,
 };
@@ -61,9 +64,13 @@ pub(crate) struct LocalRoom {
     /// Number of chat nodes created so far, used to give each node a unique name.
     created_node_count: u32,
     endpoints: watch::Sender<Vec<Endpoint>>,
+    /// Descriptions of the nodes' unexpected exits.
+    node_exits: Vec<String>,
+    node_usage: UsageMeter,
+    store_usage: UsageMeter,
     /// Valkey server that stores the log of a stateless room. It is declared after `nodes` so that it
     /// outlives them.
-    _store: Option<Process>,
+    store: Option<Process>,
     /// Temporary directory for the room's files. Declared last so that it is removed after all processes have
     /// stopped.
     directory: TempDir,
@@ -105,20 +112,35 @@ impl LocalRoom {
             nodes,
             created_node_count: replicas,
             endpoints: watch::Sender::new(Vec::new()),
-            _store: store,
+            node_exits: Vec::new(),
+            node_usage: UsageMeter::default(),
+            store_usage: UsageMeter::default(),
+            store,
             directory,
         };
         room.start_processes()?;
-        if let Some(first) = room.nodes.first().filter(|_| arm.is_stateful()) {
-            log::bootstrap(first.spec.admin).await?;
+        if arm.is_stateful() {
+            let has_member_id = |room: &Self| room.nodes[0].member_id().is_some();
+            room.wait_for_start("the first node reports its member ID", has_member_id).await?;
+            log::bootstrap(&room.nodes[0]).await?;
         }
-        let deadline = Deadline::after(START_TIMEOUT);
-        while !room.is_settled() || !room.has_enough_voters() {
-            deadline.check("all chat nodes of the room are serving")?;
-            sleep(Duration::from_millis(100)).await;
-            room.observe().await?;
-        }
+        let is_ready = |room: &Self| room.is_settled() && room.has_enough_voters();
+        room.wait_for_start("all chat nodes of the room are serving", is_ready).await?;
         Ok(room)
+    }
+
+    /// Waits until `condition`, which `description` describes, holds for a starting room. Fails if a node exits.
+    async fn wait_for_start(&mut self, description: &str, condition: impl Fn(&Self) -> bool) -> Result<()> {
+        let deadline = Deadline::after(START_TIMEOUT);
+        while !condition(self) {
+            deadline.check(description)?;
+            sleep(Duration::from_millis(100)).await;
+            self.observe().await?;
+            if let Some(exit) = self.node_exits.first() {
+                bail!("the room did not start: {exit}");
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether all nodes are serving, and none is leaving or outdated.
@@ -227,19 +249,19 @@ impl LocalRoom {
         Ok(())
     }
 
-    /// Removes the nodes that have terminated, and recreates the nodes that a rollout has stopped in place.
-    fn handle_exited_nodes(&mut self) -> Result<()> {
+    /// Removes the nodes that have terminated, recreates the nodes that a rollout has stopped in place, and records
+    /// unexpected exits.
+    fn handle_exited_nodes(&mut self) {
         for index in (0..self.nodes.len()).rev() {
-            if !self.nodes[index].has_exited()? {
-                continue;
-            }
-            if self.nodes[index].phase == Phase::Restarting {
-                self.recreate_node(index);
-            } else {
-                self.nodes.remove(index);
+            match self.nodes[index].check_exit() {
+                None => {}
+                Some(Exit::Unexpected(description)) => self.node_exits.push(description),
+                Some(Exit::Requested) if self.nodes[index].phase == Phase::Restarting => {
+                    self.recreate_node(index)
+                }
+                Some(Exit::Requested) => drop(self.nodes.remove(index)),
             }
         }
-        Ok(())
     }
 
     fn publish_endpoints(&mut self) {
@@ -309,7 +331,8 @@ impl Room for LocalRoom {
     }
 
     async fn observe(&mut self) -> Result<()> {
-        self.handle_exited_nodes()?;
+        self.handle_exited_nodes();
+        self.start_processes()?;
         let refresh_status = async |node: &mut LocalNode| {
             // If a node does not respond in time, keep its last known status.
             node.status = admin_request(node.spec.admin, Admin::status).await.ok().or(node.status.take());
@@ -356,6 +379,21 @@ impl Room for LocalRoom {
 
     async fn software_versions(&self) -> Vec<String> {
         vec![conditions::fetch_node_version(self.nodes.first().map(|node| node.spec.admin)).await]
+    }
+
+    async fn guarantees(&self) -> Option<Guarantees> {
+        let status = self.nodes.first()?.status.as_ref()?;
+        Some(Guarantees::new(&self.arm.room.mode, status.durability.into()))
+    }
+
+    async fn measure_usage(&mut self) -> Option<RoomUsage> {
+        let nodes = self.node_usage.measure(self.nodes.iter().filter_map(LocalNode::process))?;
+        let store = self.store.as_ref().and_then(|store| self.store_usage.measure([store]));
+        Some(RoomUsage { nodes, store })
+    }
+
+    fn node_exits(&self) -> Vec<String> {
+        self.node_exits.clone()
     }
 
     async fn kill(&mut self, nodes: u32) -> Result<bool> {

@@ -90,7 +90,7 @@ impl<'a> Charts<'a> {
         if front.points.len() > 1 {
             let groups = trade_off::marker_groups(front, &overlaid_points);
             let markers: Vec<_> = groups.iter().take(overlaid.len()).map(|group| group.marker).collect();
-            charts.pareto = Some(render("front", trade_off::figure(results, front, groups))?);
+            charts.pareto = Some(render("front", trade_off::figure(front, groups))?);
             charts
                 .overlays
                 .push(render("arms-nodes", time_series::nodes_overlay(&overlaid, &markers, &scale))?);
@@ -98,6 +98,10 @@ impl<'a> Charts<'a> {
             if results.has_interval_stats() {
                 let figure = time_series::waiting_overlay(&overlaid, &markers, &scale);
                 charts.overlays.push(render("arms-waiting", figure)?);
+            }
+            if !results.is_simulated() {
+                let figure = time_series::latency_overlay(&overlaid, &markers, &scale);
+                charts.overlays.push(render("arms-delays", figure)?);
             }
         }
         for (number, run) in (1..).zip(displayed) {

@@ -20,7 +20,7 @@ fn svg_of(results: &Results, file: &str) -> String {
 fn pareto_figure(results: &Results) -> Figure {
     let front = ParetoFront::of(&results.by_case()[0]);
     let overlaid = front.best_points(MAX_OVERLAID_ARMS);
-    trade_off::figure(results, &front, trade_off::marker_groups(&front, &overlaid))
+    trade_off::figure(&front, trade_off::marker_groups(&front, &overlaid))
 }
 
 fn has_text(svg: &str, text: &str) -> bool {

@@ -3,7 +3,7 @@
 //! If samples were merged, a chart shows either the mean with a band from the minimum to the maximum, or the
 //! maximum. No peak is lost either way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::Fault;
 use contract::duration::Span;
@@ -39,6 +39,7 @@ pub(super) struct Scale {
     time: Axis,
     max_nodes: f64,
     max_clients: f64,
+    min_latency_ms: f64,
     max_latency_ms: f64,
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
@@ -83,6 +84,7 @@ impl Scale {
         let slo = results.experiment.slo.as_ref();
         let slo_ms = slo.and_then(|slo| slo.acknowledged_within_milliseconds).map(f64::from);
         let faults = results.experiment.faults.iter().filter_map(EventLine::for_fault);
+        let latencies = all.iter().flat_map(|series| &series.intervals).filter_map(|stats| stats.p99_ms);
         let end_of_warm_up = (warm_up_seconds > 0).then(|| EventLine::end_of_warm_up(warm_up_seconds));
         Self {
             time: time_axis(max_of(&|_, stats| stats.to_seconds), calendar),
@@ -90,26 +92,38 @@ impl Scale {
                 series.needed_nodes(stats).max(stats.max_running.into()).max(stats.serving.max)
             }),
             max_clients: node_totals.map(f64::from).fold(max_of(&|_, stats| stats.clients.max), f64::max),
-            max_latency_ms: max_of(&|_, stats| stats.p99_ms.max).max(slo_ms.unwrap_or_default()),
+            max_latency_ms: max_of(&|_, stats| stats.p99_ms.map_or(0.0, |p99| p99.max))
+                .max(slo_ms.unwrap_or_default()),
+            min_latency_ms: latencies.map(|p99| p99.min).chain(slo_ms).fold(f64::INFINITY, f64::min),
             slo_ms,
             warm_up_seconds: warm_up_seconds as f64,
             events: end_of_warm_up.into_iter().chain(faults).collect(),
         }
     }
 
+    /// Returns the axis of latencies. It is logarithmic, because an outage exceeds the usual latency a thousandfold.
+    fn latency_axis(&self, title: &str) -> Axis {
+        let start = 10_f64.powf(self.min_latency_ms.min(self.max_latency_ms).log10().floor());
+        Axis::logarithmic(title, start..2.0 * self.max_latency_ms)
+    }
+
     /// Completes a chart with the time axis and a vertical line for each event.
     fn figure(&self, description: String, y_axis: Axis, mut layers: Vec<Layer>) -> Figure {
-        for (index, &EventLine { seconds, label, shape }) in self.events.iter().enumerate() {
+        for &EventLine { seconds, label, shape } in &self.events {
             let top = (seconds, y_axis.range.end);
             let marker = Marker { shape, colour: GREY, radius: 4.5, is_filled: true };
             let line = Mark::MarkedLine {
-                points: vec![(seconds, 0.0), top],
+                points: vec![(seconds, y_axis.range.start), top],
                 stroke: EVENT_LINE,
                 marked: vec![top],
                 marker,
             };
-            let is_in_legend = self.events[..index].iter().any(|earlier| earlier.label == label);
-            layers.push(if is_in_legend { line.unlabelled() } else { line.labelled(label) });
+            layers.push(line.labelled(label));
+        }
+        // Events of one kind, and the parts of a line with gaps, share one entry in the legend.
+        let mut labels = BTreeSet::new();
+        for layer in &mut layers {
+            layer.label.take_if(|label| !labels.insert(label.clone()));
         }
         Figure {
             description,
@@ -136,6 +150,14 @@ impl<'a> Series<'a> {
         let merged_span =
             first.map(|stats| Span::from_secs((stats.to_seconds - stats.from_seconds).round() as u64));
         Self { run, intervals: run.interval_stats(), merged_span }
+    }
+
+    /// Returns the parts of the series in which latencies were measured. Between them, no message was due.
+    fn parts_with_latency(&self) -> Vec<Self> {
+        let parts = self.intervals.split(|stats| stats.p99_ms.is_none()).filter(|part| !part.is_empty());
+        parts
+            .map(|part| Self { run: self.run, intervals: part.to_vec(), merged_span: self.merged_span })
+            .collect()
     }
 
     /// Returns the number of nodes that the peak demand of an interval needs.
@@ -270,13 +292,31 @@ fn stacked_connections(series: &Series<'_>) -> Vec<Layer> {
     areas
 }
 
-/// Returns the chart of the p99 latency from sending a message to its acknowledgement.
+/// Returns the chart of each second's p99 latency.
 pub(super) fn latency(run: &Run, scale: &Scale) -> Figure {
     let series = Series::of(run);
-    let mut layers = series.measurement_layers("p99 latency", |stats| stats.p99_ms);
+    let mut layers = Vec::new();
+    for part in series.parts_with_latency() {
+        layers.extend(part.measurement_layers("p99 latency", |stats| stats.p99_ms.unwrap_or_default()));
+    }
     layers.extend(scale.slo_ms.map(|slo_ms| series.line(|_| slo_ms, DEMAND_LINE).labelled("SLO")));
-    let y_axis = Axis::from_zero("Latency (ms)", scale.max_latency_ms);
-    series.figure(scale, format!("Acknowledgement latency of {}", run.arm), y_axis, layers)
+    let description = format!("Acknowledgement latency of {}", run.arm);
+    series.figure(scale, description, scale.latency_axis("Latency (ms)"), layers)
+}
+
+/// Returns the chart of each second's p99 latency, for several arms. The arguments are those of [`nodes_overlay`].
+pub(super) fn latency_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) -> Figure {
+    let mut layers = Vec::new();
+    for (index, run) in runs.iter().enumerate() {
+        for part in Series::of(run).parts_with_latency() {
+            let points = part.steps(|stats| stats.p99_ms.unwrap_or_default().max);
+            layers.push(arm_line(points, index, markers).labelled(&run.arm));
+        }
+    }
+    let first = Series::of(runs[0]);
+    let y_axis = scale.latency_axis(&first.max_label("p99 latency (ms)"));
+    let figure = first.figure(scale, "Acknowledgement latency of the arms".to_owned(), y_axis, layers);
+    Figure { height: OVERLAY_HEIGHT, ..figure }
 }
 
 /// Returns the chart of the running nodes of several arms. `runs` must not be empty, and `markers` has the

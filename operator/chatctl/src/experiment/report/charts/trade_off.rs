@@ -12,10 +12,7 @@ use super::{
 };
 use crate::experiment::{
     metrics::{COST, Column, WAITING},
-    results::{
-        Results,
-        pareto::{ParetoFront, Point},
-    },
+    results::pareto::{ParetoFront, Point},
 };
 
 /// Height in pixels, without the legend.
@@ -29,9 +26,9 @@ pub(super) struct MarkerGroup<'a> {
 }
 
 /// Returns the chart. `groups` are the [`marker_groups`] of `front`.
-pub(super) fn figure(results: &Results, front: &ParetoFront<'_>, mut groups: Vec<MarkerGroup<'_>>) -> Figure {
+pub(super) fn figure(front: &ParetoFront<'_>, mut groups: Vec<MarkerGroup<'_>>) -> Figure {
     let interval = |column: &Column, point: &Point<'_>| -> [f64; 2] {
-        median_confidence_interval(&column.sorted_values(results, &point.runs)).unwrap_or_default().into()
+        median_confidence_interval(&column.sorted_values(&point.runs)).unwrap_or_default().into()
     };
     let x_axis = fitted_axis(
         "Cost",

@@ -220,10 +220,12 @@ fn append_samples(text: &mut String, run: &Run, is_downsampled: bool, last_colum
     let (rows, row_stats) = run.rows();
     for (index, totals) in rows.into_iter().enumerate() {
         let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } = totals;
+        let [p50_ms, p99_ms, clients_cpu] = [p50_ms, p99_ms, clients_cpu]
+            .map(|value| value.map(|value| format!("{value:.2}")).unwrap_or_default());
         let needed = totals.needed_nodes(run.capacity);
         write!(
             text,
-            "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms:.2},{p99_ms:.2},{clients_cpu:.2}"
+            "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms},{p99_ms},{clients_cpu}"
             )
             .expect(INFALLIBLE_WRITE);
         if is_downsampled {

@@ -133,9 +133,7 @@ fn summary(results: &Results, parameters: &Parameters) -> Table {
         for run in case.runs {
             let mut row =
                 cells([("arm", json!(run.arm)), ("repeat", json!(run.repeat)), ("seed", json!(run.seed))]);
-            row.extend(
-                columns.iter().map(|column| (column.key.to_owned(), json!(column.value_for(results, run)))),
-            );
+            row.extend(columns.iter().map(|column| (column.key.to_owned(), json!(column.value_for(run)))));
             row.extend(case_cells(case.label));
             row.extend(parameter_cells(parameters, &run.arm));
             table.push(row);
@@ -153,7 +151,7 @@ fn arm_statistics(results: &Results, parameters: &Parameters) -> Table {
             let leading =
                 [case_cells(case.label), arm_cells(parameters, &point.runs.arm.name, point.group)].concat();
             for column in &columns {
-                if let Some(metric) = metric_cells(results, column, &point.runs, &points[0].runs) {
+                if let Some(metric) = metric_cells(column, &point.runs, &points[0].runs) {
                     table.push([leading.clone(), metric].concat());
                 }
             }
@@ -163,15 +161,15 @@ fn arm_statistics(results: &Results, parameters: &Parameters) -> Table {
 }
 
 /// Returns the statistics of one metric over the repeats of an arm, or `None` if the metric has no value.
-fn metric_cells(results: &Results, column: &Column, runs: &ArmRuns<'_>, base: &ArmRuns<'_>) -> Option<Row> {
-    let values = column.sorted_values(results, runs);
+fn metric_cells(column: &Column, runs: &ArmRuns<'_>, base: &ArmRuns<'_>) -> Option<Row> {
+    let values = column.sorted_values(runs);
     let median = statistics::median(&values)?;
     let median_interval = statistics::median_confidence_interval(&values)
         .filter(|_| values.len() >= MIN_VALUES_FOR_MEDIAN_INTERVAL);
     // The t-interval of a mean is the interval of the differences from zero.
     let mean_interval = Difference::from_paired_differences(&values);
-    let difference_interval = column.paired_difference(results, base, runs);
-    let only_difference = || Some(statistics::difference(median, column.median(results, base)?));
+    let difference_interval = column.paired_difference(base, runs);
+    let only_difference = || Some(statistics::difference(median, column.median(base)?));
     let difference = difference_interval.map(|interval| interval.mean).or_else(only_difference);
     Some(cells([
         ("metric", json!(column.key)),

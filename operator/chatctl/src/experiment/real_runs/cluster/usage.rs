@@ -1,0 +1,131 @@
+//! Reads the CPU and memory usage of a room's pods from the Kubernetes metrics API, which metrics-server provides.
+
+use std::time::{Duration, Instant};
+
+use api::{Mode, Stateless, Store, names, quantity};
+use elasticity::usage::{RoomUsage, Usage};
+use kube::{
+    Api, Client, ResourceExt,
+    api::{ApiResource, DynamicObject, GroupVersionKind, ListParams},
+};
+use tokio::time::timeout;
+
+/// Timeout for a request to the metrics API. A longer wait would delay the run's next sample.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for which the previous rates stand in for a failed request. It is twice the default resolution of metrics-server.
+const MAX_RATE_AGE: Duration = Duration::from_secs(30);
+
+/// Integrates the CPU rates of a room's pods over time.
+pub(super) struct UsageMeter {
+    pod_metrics: Api<DynamicObject>,
+    room: String,
+    store: StoreKind,
+    /// The latest usage per second, and the time at which it was read.
+    latest: Option<(RoomUsage, Instant)>,
+    measured_at: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum StoreKind {
+    None,
+    Managed,
+    /// A store that does not belong to the room, whose usage is unknown.
+    External,
+}
+
+impl UsageMeter {
+    pub(super) fn new(client: Client, namespace: &str, room: &str, mode: &Mode) -> Self {
+        let kind = GroupVersionKind::gvk("metrics.k8s.io", "v1beta1", "PodMetrics");
+        let resource = ApiResource::from_gvk_with_plural(&kind, "pods");
+        let store = match mode {
+            Mode::Stateful(_) => StoreKind::None,
+            Mode::Stateless(Stateless { store: Store::Managed(_), .. }) => StoreKind::Managed,
+            Mode::Stateless(_) => StoreKind::External,
+        };
+        let pod_metrics = Api::namespaced_with(client, namespace, &resource);
+        Self { pod_metrics, room: room.to_owned(), store, latest: None, measured_at: Instant::now() }
+    }
+
+    /// Returns the usage since the previous call. Returns `None` if the metrics API has no metrics for the chat nodes
+    /// or for the store.
+    pub(super) async fn measure(&mut self) -> Option<RoomUsage> {
+        if let Some(rates) = self.fetch_rates().await {
+            self.latest = Some((rates, Instant::now()));
+        }
+        let seconds = std::mem::replace(&mut self.measured_at, Instant::now()).elapsed().as_secs_f64();
+        let (rates, _) = self.latest.filter(|(_, read_at)| read_at.elapsed() < MAX_RATE_AGE)?;
+        let integrate = |rate: Usage| Usage { cpu_seconds: rate.cpu_seconds * seconds, ..rate };
+        Some(RoomUsage { nodes: integrate(rates.nodes), store: rates.store.map(integrate) })
+    }
+
+    /// Returns whether the metrics API exists, but does not know all `node_count` chat nodes and the store yet. It
+    /// reports a new pod only after two scrapes.
+    pub(super) async fn awaits_first_metrics(&self, node_count: u32) -> bool {
+        let pod_count = node_count as usize + usize::from(self.store == StoreKind::Managed);
+        self.fetch_pods().await.is_some_and(|(nodes, store)| nodes.len() + store.len() < pod_count)
+    }
+
+    async fn fetch_rates(&self) -> Option<RoomUsage> {
+        let (nodes, store) = self.fetch_pods().await?;
+        let store = if self.store == StoreKind::Managed { Some(total_rate(&store)?) } else { None };
+        Some(RoomUsage { nodes: total_rate(&nodes)?, store })
+    }
+
+    /// Returns the metrics of the chat nodes' pods, and of the store's pod.
+    async fn fetch_pods(&self) -> Option<(Vec<DynamicObject>, Vec<DynamicObject>)> {
+        if self.store == StoreKind::External {
+            return None;
+        }
+        let of_room = ListParams::default().labels(&format!("{}={}", names::ROOM_LABEL, self.room));
+        let pods = timeout(REQUEST_TIMEOUT, self.pod_metrics.list(&of_room)).await.ok()?.ok()?.items;
+        let [nodes, store] =
+            [names::selector(&self.room), names::store_selector(&self.room)].map(|selector| {
+                let matches = |pod: &&DynamicObject| {
+                    selector.iter().all(|(key, value)| pod.labels().get(key) == Some(value))
+                };
+                pods.iter().filter(matches).cloned().collect()
+            });
+        Some((nodes, store))
+    }
+}
+
+/// Returns the usage per second of all containers of `pods`, or `None` if there are no containers.
+fn total_rate(pods: &[DynamicObject]) -> Option<Usage> {
+    let containers = pods.iter().filter_map(|pod| pod.data["containers"].as_array()).flatten();
+    let rate = |container: &serde_json::Value| {
+        let usage = &container["usage"];
+        let memory_bytes = quantity::parse_bytes(usage["memory"].as_str()?)?;
+        Some(Usage { cpu_seconds: parse_cores(usage["cpu"].as_str()?)?, memory_bytes })
+    };
+    containers.filter_map(rate).reduce(|total, rate| total + rate)
+}
+
+/// Parses a CPU quantity of the metrics API, which has a finer resolution than the millicores of a pod's spec.
+fn parse_cores(text: &str) -> Option<f64> {
+    let scaled = [('n', 1e-9), ('u', 1e-6), ('m', 1e-3)]
+        .into_iter()
+        .find_map(|(suffix, factor)| Some((text.strip_suffix(suffix)?, factor)));
+    let (number, factor) = scaled.unwrap_or((text, 1.0));
+    Some(number.parse::<f64>().ok()? * factor)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_containers_of_all_pods_are_added_up() {
+        let pod = |usages: &[(&str, &str)]| {
+            let container = |(cpu, memory): &(&str, &str)| json!({"usage": {"cpu": cpu, "memory": memory}});
+            let containers: Vec<_> = usages.iter().map(container).collect();
+            serde_json::from_value(json!({"metadata": {}, "containers": containers})).unwrap()
+        };
+        let total =
+            total_rate(&[pod(&[("2500000n", "1024Ki"), ("500u", "1Mi")]), pod(&[("1", "0"), ("7m", "0")])]);
+        assert!((total.unwrap().cpu_seconds - 1.01).abs() < 1e-9, "{total:?}");
+        assert_eq!(total.unwrap().memory_bytes, 2 << 20);
+        assert_eq!(total_rate(&[]), None);
+    }
+}

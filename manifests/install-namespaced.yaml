@@ -5279,6 +5279,12 @@ rules:
   - list
   - delete
 - apiGroups:
+  - metrics.k8s.io
+  resources:
+  - pods
+  verbs:
+  - list
+- apiGroups:
   - ""
   resources:
   - configmaps

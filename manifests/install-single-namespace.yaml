@@ -5287,6 +5287,12 @@ rules:
   - list
   - delete
 - apiGroups:
+  - metrics.k8s.io
+  resources:
+  - pods
+  verbs:
+  - list
+- apiGroups:
   - ""
   resources:
   - configmaps

@@ -47,6 +47,12 @@
   - list
   - delete
 - apiGroups:
+  - metrics.k8s.io
+  resources:
+  - pods
+  verbs:
+  - list
+- apiGroups:
   - ""
   resources:
   - configmaps

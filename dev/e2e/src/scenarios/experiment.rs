@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 
 use super::World;
 
@@ -57,18 +57,24 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
         ["wait", "chatexperiment", NAME, "--for=jsonpath={.status.summary}=Running", "--timeout=60s"];
     kubectl(&running).await?;
     apply("maxConnections").await?;
-    wait("Complete", "240").await?;
+    wait("Complete", "420").await?;
     let summary = ["get", "configmap", "compared-results", "--output", r"jsonpath={.data.summary\.txt}"];
     let summary = kubectl(&summary).await?;
     for arm in ["stateless", "stateful"] {
-        let line = summary.lines().find(|line| line.starts_with(arm)).unwrap_or_default();
-        let values: Vec<&str> = line.split_whitespace().skip(1).collect();
+        // The arm has a row in each table: service and cost, messages, and CPU and memory.
+        let rows = summary.lines().filter(|line| line.starts_with(arm));
+        let rows: Vec<Vec<&str>> = rows.map(|row| row.split_whitespace().skip(1).collect()).collect();
+        let [values, messages, usage, ..] = &rows[..] else { bail!("a table is missing: {summary}") };
         let waiting = values.first().and_then(|value| value.strip_suffix('%')?.parse::<f64>().ok());
         ensure!(
             waiting.is_some_and(|waiting| waiting < 50.0),
             "too many clients had to wait for a connection: {summary}"
         );
-        ensure!(values.last() == Some(&"0"), "messages were lost: {summary}");
+        ensure!(
+            messages.ends_with(&["0"; 3]),
+            "messages were lost, duplicated or not acknowledged: {summary}"
+        );
+        ensure!(usage.contains(&"MiB"), "CPU and memory were not measured: {summary}");
     }
     ensure!(!summary.contains("not killed"), "{summary}");
     let objects =

@@ -33,7 +33,7 @@ pub(super) struct Channel {
     /// Total number of reconnects by the clients that have left the channel.
     departed_reconnects: usize,
     /// Number of the writer's first message that was not yet acknowledged at the previous sample.
-    first_open_message: u64,
+    first_unacknowledged_id: u64,
 }
 
 /// The result of verifying message delivery in one channel.
@@ -58,7 +58,13 @@ impl Channel {
         let mut clients = ClientGroup::in_channel(&name, endpoints.clone());
         let writer = ClientBehavior { send_interval: Some(send_interval), resumes: true, is_open_loop: true };
         clients.add_clients(&format!("writer{number}-"), 1, endpoints, writer);
-        Self { name, clients, departed_records: Vec::new(), departed_reconnects: 0, first_open_message: 1 }
+        Self {
+            name,
+            clients,
+            departed_records: Vec::new(),
+            departed_reconnects: 0,
+            first_unacknowledged_id: 1,
+        }
     }
 
     pub(super) fn clients(&self) -> &ClientGroup {
@@ -117,11 +123,12 @@ impl Channel {
     /// still waiting.
     pub(super) fn sample_latencies(&mut self, since: Instant, latencies: &mut Latencies) {
         let now = Instant::now();
-        let messages: Vec<DueMessage> =
-            self.writer().with_record(|record| record.due_messages(self.first_open_message, now).collect());
+        let messages: Vec<DueMessage> = self
+            .writer()
+            .with_record(|record| record.due_messages(self.first_unacknowledged_id, now).collect());
         for DueMessage { id, due, acknowledged } in messages {
-            if acknowledged.is_some() && id == self.first_open_message {
-                self.first_open_message += 1;
+            if acknowledged.is_some() && id == self.first_unacknowledged_id {
+                self.first_unacknowledged_id += 1;
             }
             let waited_until = acknowledged.unwrap_or(now);
             if waited_until >= since {
@@ -182,7 +189,7 @@ impl Channel {
 
     fn awaits_messages(&self) -> bool {
         let (is_writer_waiting, latest) = self.writer().with_record(|writer| {
-            let mut messages = writer.due_messages(self.first_open_message, Instant::now());
+            let mut messages = writer.due_messages(self.first_unacknowledged_id, Instant::now());
             (messages.any(|message| message.acknowledged.is_none()), LatestMessage::of(writer))
         });
         let is_behind = |client: &Client| {
@@ -210,7 +217,7 @@ impl Channel {
 impl ChannelOutcome {
     /// Returns the outcome of each message of the channel. `start` is the start of the run.
     pub(super) fn message_outcomes(&self, start: Instant) -> Vec<MessageOutcome> {
-        // Writers that connect before the run starts have messages with negative times.
+        // The time of a message from before the run is negative. The difference of two instants saturates at zero.
         let seconds = |time: Instant| (time - start).as_secs_f64() - (start - time).as_secs_f64();
         let outcome = |message: &DueMessage| {
             let is_lost = self.faults.lost.contains(&message.id);

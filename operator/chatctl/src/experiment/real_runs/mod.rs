@@ -78,7 +78,11 @@ async fn run_all(
                         failed_policies.push(failed.clone());
                     }
                     results.failed.push(failed);
-                    environment.clean_up().await?;
+                    if let Err(error) = environment.clean_up().await {
+                        results.notes.push(format!(
+                            "Warning: the room of a failed run may still be running: {error:#}."
+                        ));
+                    }
                 }
             }
             if !results.runs.is_empty() {

@@ -21,6 +21,10 @@ use crate::experiment::load::Load;
 /// Number of file descriptors reserved for uses other than clients, such as connections that read history.
 const RESERVED_FILE_DESCRIPTORS: u64 = 500;
 
+/// The `commandBurst` of an experiment's rooms. After an outage, a writer sends all messages that became due. With the
+/// default burst, the rate limit would make the outage look longer.
+pub(super) const COMMAND_BURST: u32 = 10_000;
+
 /// The IRC clients that generate the load of one experiment run.
 pub(crate) struct Population {
     endpoints: Endpoints,

@@ -89,7 +89,10 @@ pub(crate) async fn run(
         recorder.record_messages(messages_of_writer);
     }
     let node_exits = room.node_exits();
-    room.shut_down().await?;
+    // The measurements are complete, so they remain valid.
+    if let Err(error) = room.shut_down().await {
+        environment.report_progress(&format!("{}: cannot shut down the room: {error:#}", arm.name)).await;
+    }
     let mut recording = recorder.finish(reconnects);
     let start_seconds = Some(std::mem::take(&mut recording.scale_up_seconds));
     let run = Run::new(trial, recording);

@@ -279,6 +279,16 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn latency_charts_are_drawn_without_latencies_and_with_the_zeros_of_older_results() {
+        let mut results = overloaded_room_results("one");
+        assert!(!render(&results).contains("NaN"));
+        results.runs[0].samples[0].totals.p99_ms = Some(0.0);
+        results.runs[0].samples[1].totals.p99_ms = Some(20.0);
+        let html = render(&results);
+        assert!(html.contains("Latency (ms)") && !html.contains("NaN"));
+    }
+
+    #[test]
     fn report_shows_and_defines_every_metric() {
         let mut results = overloaded_room_results("one");
         let summary = &mut results.runs[0].summary;

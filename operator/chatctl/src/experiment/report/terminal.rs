@@ -277,7 +277,9 @@ mod tests {
     use elasticity::metrics::SloSummary;
 
     use super::*;
-    use crate::experiment::{report::html::tests::overloaded_room_results, simulation::tests::results};
+    use crate::experiment::{
+        report::html::tests::overloaded_room_results, results::thresholds, simulation::tests::results,
+    };
 
     #[test]
     fn table_has_a_line_for_each_arm() {
@@ -328,11 +330,16 @@ mod tests {
     #[test]
     fn a_loss_in_one_of_several_repeats_is_shown() {
         let load = "{start: 50, stages: [{duration: 10s, target: 50}], visits: {stay: 1m}}";
-        let mut results = results(load, "[{name: a, room: {replicas: 1}}]", &["repeats: 3"]);
+        let mut results = results(
+            load,
+            "[{name: a, room: {replicas: 1}}]",
+            &["repeats: 3", "thresholds: [{figure: lostMessages, max: 0}]"],
+        );
         for (run, lost) in results.runs.iter_mut().zip([0, 7, 0]) {
             run.summary.messages.lost_messages = Some(lost);
         }
         assert!(summary(&results).contains("lost messages\na                7\n"), "{}", summary(&results));
+        assert!(thresholds::check(&results).unwrap_err().to_string().contains("lostMessages of a is 7"));
     }
 
     #[test]

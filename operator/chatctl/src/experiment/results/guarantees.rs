@@ -1,4 +1,4 @@
-//! The durability and the fault tolerance of a run's room. Latency and cost are comparable only in view of both.
+//! The durability and the fault tolerance of a run's room. Compare latency and cost only together with these guarantees.
 
 use api::{Durability, Mode, Stateless, Store};
 use serde::{Deserialize, Serialize};

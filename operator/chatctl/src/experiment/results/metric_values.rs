@@ -70,6 +70,14 @@ impl Column {
         statistics::median(&self.sorted_values(runs))
     }
 
+    /// Returns the value that a threshold limits: the total over `runs` for a count of messages, and otherwise the median.
+    pub(crate) fn aggregate(&self, runs: &ArmRuns<'_>) -> Option<f64> {
+        match self.category {
+            MetricCategory::MessageCounts => runs.all.iter().map(|run| self.value_for(run)).sum(),
+            _ => self.median(runs),
+        }
+    }
+
     /// Formats this metric for a table: its median over `runs`, or a dash if the median is unknown.
     ///
     /// Counts of messages are added up instead, because a median would hide a loss in one of several runs.

@@ -146,7 +146,7 @@ pub(crate) struct Run {
     /// `None` for a simulated run, and in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) guarantees: Option<Guarantees>,
-    /// Descriptions of the exits of chat nodes that the experiment did not cause. The nodes were restarted.
+    /// Descriptions of the exits of chat nodes that the experiment did not cause.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) node_exits: Vec<String>,
     /// The metrics of the time after the warm-up.

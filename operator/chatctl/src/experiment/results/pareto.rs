@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::{ArmRuns, cases::CaseResults, thresholds};
 use crate::experiment::{
-    metrics::{COST, P99, WAITING, number_format::NumberFormat},
+    metrics::{COST, P99, UNACKNOWLEDGED, WAITING, number_format::NumberFormat},
     spec::{
         arm::{Arm, Scaler},
         sweep,
@@ -36,7 +36,7 @@ pub(crate) struct Point<'a> {
     /// completed.
     pub(crate) has_failed: bool,
     /// Describes an objective other than the waiting time that the arm has missed.
-    other_miss: Option<String>,
+    missed_objective: Option<String>,
     /// Parsed configuration of the experiment arm, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }
@@ -95,10 +95,13 @@ fn scaler_label(arm: Option<&Arm>) -> &'static str {
 
 /// Describes the first objective other than the waiting time that the arm `runs` has missed: correct delivery, the
 /// latency objective, or a threshold. `arms` are all arms of the case.
-fn find_other_miss(case: &CaseResults<'_>, runs: &ArmRuns<'_>, arms: &[ArmRuns<'_>]) -> Option<String> {
+fn find_missed_objective(case: &CaseResults<'_>, runs: &ArmRuns<'_>, arms: &[ArmRuns<'_>]) -> Option<String> {
     let results = case.results;
     if runs.all.iter().any(|run| !run.violations.is_empty() || run.unread_channels > 0) {
         return Some("its messages were lost, duplicated or reordered, or could not be checked".to_owned());
+    }
+    if runs.all.iter().any(|run| UNACKNOWLEDGED.value_for(run).is_some_and(|count| count > 0.0)) {
+        return Some("some of its messages were never acknowledged".to_owned());
     }
     let max_latency_ms = results.experiment.slo.as_ref().and_then(|slo| slo.acknowledged_within_milliseconds);
     if let Some((limit, p99)) = max_latency_ms.map(f64::from).zip(P99.median(runs))
@@ -162,8 +165,8 @@ impl<'a> ParetoFront<'a> {
             let arm = Arm::from_spec(&results.experiment, runs.arm).ok();
             let group = sweep::sweep_name(&runs.arm.name).unwrap_or_else(|| scaler_label(arm.as_ref()));
             let has_failed = case.has_failed(&runs.arm.name);
-            let other_miss = find_other_miss(case, &runs, &arms);
-            Some(Point { runs, cost, waiting, group, is_on_front: false, has_failed, other_miss, arm })
+            let missed_objective = find_missed_objective(case, &runs, &arms);
+            Some(Point { runs, cost, waiting, group, is_on_front: false, has_failed, missed_objective, arm })
         };
         let mut points: Vec<_> = case.by_arm().into_iter().filter_map(point).collect();
         for point in non_dominated(points.iter_mut().filter(|point| point.is_deployable())) {
@@ -200,7 +203,7 @@ impl<'a> ParetoFront<'a> {
         let within_objective = || {
             self.points
                 .iter()
-                .filter(|point| self.meets_waiting_objective(point) && point.other_miss.is_none())
+                .filter(|point| self.meets_waiting_objective(point) && point.missed_objective.is_none())
         };
         let cheapest_in = |group| within_objective().filter(|point| point.group == group).min_by(order);
         let mut cheapest: Vec<_> = self.groups().into_iter().filter_map(cheapest_in).collect();
@@ -318,7 +321,7 @@ impl<'a> ParetoFront<'a> {
             "The arm {} has at most {}% waiting, but {}.",
             excluded.runs.arm.name,
             self.max_waiting_percent,
-            excluded.other_miss.as_ref()?
+            excluded.missed_objective.as_ref()?
         ))
     }
 }

@@ -68,7 +68,7 @@ fn describe_window(threshold: &Threshold) -> String {
 
 /// The value that is checked against a threshold's limits.
 enum Measurement {
-    Median(f64),
+    Absolute(f64),
     /// The difference from the baseline arm in a deterministic simulation, which runs only once.
     ExactDifference(f64),
     EstimatedDifference(Difference),
@@ -87,7 +87,7 @@ fn check_arm(
     let measurement =
         measure(case, column, threshold, runs, base).map_err(|cause| format!("has no value ({cause})"))?;
     let (lower, upper) = match measurement {
-        Measurement::Median(value) | Measurement::ExactDifference(value) => (value, value),
+        Measurement::Absolute(value) | Measurement::ExactDifference(value) => (value, value),
         Measurement::EstimatedDifference(difference) => (difference.lower, difference.upper),
     };
     let (relation, limit) = match (threshold.min, threshold.max) {
@@ -96,7 +96,7 @@ fn check_arm(
         _ => return Ok(()),
     };
     let value = match measurement {
-        Measurement::Median(value) => column.format.format_against_limit(value, limit),
+        Measurement::Absolute(value) => column.format.format_against_limit(value, limit),
         Measurement::ExactDifference(value) => column.format.format_difference_against_limit(value, limit),
         Measurement::EstimatedDifference(difference) => {
             column.format.confidence_interval(&difference, limit).to_string()
@@ -129,19 +129,19 @@ fn measure(
     };
     let restricted = restrict(runs)?;
     let in_window = ArmRuns { arm: runs.arm, all: restricted.iter().collect() };
-    let median = column.median(&in_window).ok_or_else(|| column.why_unavailable(results, runs))?;
-    let Some(versus) = &threshold.versus else { return Ok(Measurement::Median(median)) };
+    let value = column.aggregate(&in_window).ok_or_else(|| column.why_unavailable(results, runs))?;
+    let Some(versus) = &threshold.versus else { return Ok(Measurement::Absolute(value)) };
 
     let base = base.ok_or_else(|| format!("the arm {versus} completed no run"))?;
     let restricted_base = restrict(base)?;
     let base_in_window = ArmRuns { arm: base.arm, all: restricted_base.iter().collect() };
-    let base_median = column.median(&base_in_window);
-    let base_median = base_median
+    let base_value = column.aggregate(&base_in_window);
+    let base_value = base_value
         .ok_or_else(|| format!("in the arm {versus}: {}", column.why_unavailable(results, base)))?;
     match column.paired_difference(&base_in_window, &in_window) {
         Some(difference) => Ok(Measurement::EstimatedDifference(difference)),
         None if results.is_simulated() => {
-            Ok(Measurement::ExactDifference(statistics::difference(median, base_median)))
+            Ok(Measurement::ExactDifference(statistics::difference(value, base_value)))
         }
         None => Err("a confidence interval needs two completed repeats of both arms".to_owned()),
     }

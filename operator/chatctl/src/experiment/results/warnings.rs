@@ -70,7 +70,7 @@ fn in_run(run: &Run) -> String {
 fn violation_warning(results: &Results) -> Option<String> {
     let (run, violation) = results.runs.iter().find_map(|run| Some((run, run.violations.first()?)))?;
     Some(format!(
-        "{}, the check of the messages failed: {violation}. results.json lists all violations.",
+        "{}, message verification failed: {violation}. results.json lists all violations.",
         in_run(run)
     ))
 }
@@ -78,7 +78,7 @@ fn violation_warning(results: &Results) -> Option<String> {
 fn node_exit_warning(results: &Results) -> Option<String> {
     let (run, exit) = results.runs.iter().find_map(|run| Some((run, run.node_exits.first()?)))?;
     let count: usize = results.runs.iter().map(|run| run.node_exits.len()).sum();
-    Some(format!("Chat nodes exited {count} time(s), and were restarted. {}, {exit}", in_run(run)))
+    Some(format!("Chat nodes exited {count} time(s) unexpectedly. {}, {exit}", in_run(run)))
 }
 
 fn unacknowledged_warning(results: &Results) -> Option<String> {

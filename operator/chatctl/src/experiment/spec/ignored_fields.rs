@@ -49,9 +49,9 @@ impl Runner {
     /// Returns the reason why the runner ignores fields.
     fn limitation(self) -> &'static str {
         match self {
-            Self::Simulation => "The simulation does not model messages, CPU or pods, so it",
-            Self::Local => "A run on this host has no pods and enforces only CPU limits, so it",
-            Self::Cluster => "In a cluster, pods take their real time to start, so the experiment",
+            Self::Simulation => "The simulation does not model messages, CPU or pods",
+            Self::Local => "A run on this host has no pods and enforces only CPU limits",
+            Self::Cluster => "A run in a cluster measures the real start time of pods",
         }
     }
 
@@ -86,7 +86,8 @@ impl Runner {
         all.extend(
             other_fields.iter().filter(|(is_ignored, _)| *is_ignored).map(|(_, field)| (*field).to_owned()),
         );
-        let note = (!all.is_empty()).then(|| format!("{} ignores {}.", self.limitation(), all.join(", ")));
+        let note =
+            (!all.is_empty()).then(|| format!("{}, so it ignores {}.", self.limitation(), all.join(", ")));
         IgnoredFields { room, note }
     }
 }

@@ -190,8 +190,10 @@ impl Environment for InCluster {
     }
 
     async fn clean_up(&self) -> Result<()> {
-        let Some(room) = self.state().current_room.take() else { return Ok(()) };
-        room::delete_room(&self.client, &self.namespace, &room, &self.job_owner_ref).await
+        let Some(room) = self.state().current_room.clone() else { return Ok(()) };
+        room::delete_room(&self.client, &self.namespace, &room, &self.job_owner_ref).await?;
+        self.state().current_room = None;
+        Ok(())
     }
 
     async fn report_progress(&self, text: &str) {
@@ -209,12 +211,7 @@ impl Environment for InCluster {
     }
 
     async fn save(&self, results: &Results) -> Result<()> {
-        {
-            let mut state = self.state();
-            state.completed_runs = results.runs.len();
-            // The finished run has already deleted its room.
-            state.current_room = None;
-        }
+        self.state().completed_runs = results.runs.len();
         let map = build_results_config_map(results, &self.experiment_owner_ref, MAX_RESULTS_BYTES)?;
         let maps = Api::<ConfigMap>::namespaced(self.client.clone(), &self.namespace);
         let params = PatchParams::apply("chatctl").force();

@@ -51,7 +51,7 @@ use super::{
     usage::UsageMeter,
 };
 use crate::experiment::{
-    real_runs::{admin::admin_request, conditions, environment::Room},
+    real_runs::{admin::admin_request, conditions, environment::Room, population::COMMAND_BURST},
     results::guarantees::Guarantees,
     scaling::{Scaling, Trial},
     spec::{
@@ -110,6 +110,9 @@ fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &Owne
     // All clients connect from one pod. The per-address limit must not reject them, even when they reconnect
     // to a full node.
     spec.node.max_connections_per_address = setting_ranges::CONNECTIONS_PER_ADDRESS.max;
+    if !arm.explicit_field_paths().iter().any(|path| path == "node.commandBurst") {
+        spec.node.command_burst = COMMAND_BURST;
+    }
     match &mut spec.mode {
         Mode::Stateful(stateful) => stateful.storage.retain = Retain::Delete,
         Mode::Stateless(Stateless { store: Store::Managed(store), .. }) => store.retain = Retain::Delete,

@@ -12,6 +12,8 @@ use tokio::time::timeout;
 
 /// Timeout for a request to the metrics API. A longer wait would delay the run's next sample.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for a request before the run starts.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which the previous rates stand in for a failed request. It is twice the default resolution of metrics-server.
 const MAX_RATE_AGE: Duration = Duration::from_secs(30);
 
@@ -62,22 +64,24 @@ impl UsageMeter {
     /// reports a new pod only after two scrapes.
     pub(super) async fn awaits_first_metrics(&self, node_count: u32) -> bool {
         let pod_count = node_count as usize + usize::from(self.store == StoreKind::Managed);
-        self.fetch_pods().await.is_some_and(|(nodes, store)| nodes.len() + store.len() < pod_count)
+        self.fetch_pods(FIRST_REQUEST_TIMEOUT)
+            .await
+            .is_some_and(|(nodes, store)| nodes.len() + store.len() < pod_count)
     }
 
     async fn fetch_rates(&self) -> Option<RoomUsage> {
-        let (nodes, store) = self.fetch_pods().await?;
+        let (nodes, store) = self.fetch_pods(REQUEST_TIMEOUT).await?;
         let store = if self.store == StoreKind::Managed { Some(total_rate(&store)?) } else { None };
         Some(RoomUsage { nodes: total_rate(&nodes)?, store })
     }
 
     /// Returns the metrics of the chat nodes' pods, and of the store's pod.
-    async fn fetch_pods(&self) -> Option<(Vec<DynamicObject>, Vec<DynamicObject>)> {
+    async fn fetch_pods(&self, limit: Duration) -> Option<(Vec<DynamicObject>, Vec<DynamicObject>)> {
         if self.store == StoreKind::External {
             return None;
         }
         let of_room = ListParams::default().labels(&format!("{}={}", names::ROOM_LABEL, self.room));
-        let pods = timeout(REQUEST_TIMEOUT, self.pod_metrics.list(&of_room)).await.ok()?.ok()?.items;
+        let pods = timeout(limit, self.pod_metrics.list(&of_room)).await.ok()?.ok()?.items;
         let [nodes, store] =
             [names::selector(&self.room), names::store_selector(&self.room)].map(|selector| {
                 let matches = |pod: &&DynamicObject| {

@@ -47,11 +47,11 @@ pub(super) struct LocalNode {
 }
 
 /// How a node's process has ended.
-pub(super) enum Exit {
-    /// The node has stopped, as its room requested.
-    Requested,
-    /// The node has exited by itself. The text has its exit status and its last log line.
-    Unexpected(String),
+pub(super) struct Exit {
+    /// Whether the room had told the node to stop. Otherwise, [`LocalNode::start_if_due`] starts the node again.
+    pub(super) is_final: bool,
+    /// The exit status and the last log line, if the exit was unexpected or has an error status.
+    pub(super) problem: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,22 +171,24 @@ impl LocalNode {
         self.instance.as_ref().map_or(Ok(()), |running| running.process.signal(Signal::TERM))
     }
 
-    /// Returns how the node has exited, or `None` if it has not. After an unexpected exit, [`Self::start_if_due`]
-    /// starts the node again.
+    /// Returns how the node has exited, or `None` if it has not. Schedules a restart unless the exit is final.
     pub(super) fn check_exit(&mut self) -> Option<Exit> {
         let is_stopping = self.is_stopping();
-        let Some(running) = &mut self.instance else { return is_stopping.then_some(Exit::Requested) };
+        let Some(running) = &mut self.instance else {
+            return is_stopping.then_some(Exit { is_final: true, problem: None });
+        };
         let status = running.process.exit_status()?;
         // A Raft member exits by itself once it has handed over its shards.
-        if is_stopping || (self.phase == Phase::HandingOver && status.success()) {
-            return Some(Exit::Requested);
+        let is_final = is_stopping || (self.phase == Phase::HandingOver && status.success());
+        let problem = (!is_final || !status.success()).then(|| {
+            let log = running.log_output();
+            let last_line = log.lines().rfind(|line| !is_audit_line(line)).unwrap_or("(none)");
+            format!("chat node {} exited ({status}); last log line: {last_line}", self.spec.name)
+        });
+        if !is_final {
+            self.schedule_restart();
         }
-        let log = running.log_output();
-        let last_line = log.lines().rfind(|line| !is_audit_line(line)).unwrap_or("(none)");
-        let description =
-            format!("chat node {} exited ({status}); last log line: {last_line}", self.spec.name);
-        self.schedule_restart();
-        Some(Exit::Unexpected(description))
+        Some(Exit { is_final, problem })
     }
 
     fn schedule_restart(&mut self) {

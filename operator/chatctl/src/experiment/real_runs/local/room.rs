@@ -39,7 +39,7 @@ use super::{
     usage::UsageMeter,
 };
 use crate::experiment::{
-    real_runs::{admin::admin_request, conditions, environment::Room},
+    real_runs::{admin::admin_request, conditions, environment::Room, population::COMMAND_BURST},
     results::guarantees::Guarantees,
     scaling::{Scaling, Trial},
     spec::arm::Arm,
@@ -92,7 +92,11 @@ impl LocalRoom {
         let (log, store) = log::start(&arm.room.mode, directory.path(), &nodes)?;
         let config = NodeConfig {
             log,
-            limits: ConnectionLimits { max_connections: arm.capacity, ..ConnectionLimits::default() },
+            limits: ConnectionLimits {
+                max_connections: arm.capacity,
+                command_burst: COMMAND_BURST,
+                ..ConnectionLimits::default()
+            },
             workers: arm.room.node.workers.into(),
             drain_deadline: Span::from_secs(10),
             ..NodeConfig::default()
@@ -253,13 +257,12 @@ impl LocalRoom {
     /// unexpected exits.
     fn handle_exited_nodes(&mut self) {
         for index in (0..self.nodes.len()).rev() {
-            match self.nodes[index].check_exit() {
-                None => {}
-                Some(Exit::Unexpected(description)) => self.node_exits.push(description),
-                Some(Exit::Requested) if self.nodes[index].phase == Phase::Restarting => {
-                    self.recreate_node(index)
-                }
-                Some(Exit::Requested) => drop(self.nodes.remove(index)),
+            let Some(Exit { is_final, problem }) = self.nodes[index].check_exit() else { continue };
+            self.node_exits.extend(problem);
+            if is_final && self.nodes[index].phase == Phase::Restarting {
+                self.recreate_node(index);
+            } else if is_final {
+                self.nodes.remove(index);
             }
         }
     }
@@ -388,7 +391,11 @@ impl Room for LocalRoom {
 
     async fn measure_usage(&mut self) -> Option<RoomUsage> {
         let nodes = self.node_usage.measure(self.nodes.iter().filter_map(LocalNode::process))?;
-        let store = self.store.as_ref().and_then(|store| self.store_usage.measure([store]));
+        let store = match &self.store {
+            // A store without memory has exited.
+            Some(store) => Some(self.store_usage.measure([store]).filter(|usage| usage.memory_bytes > 0)?),
+            None => None,
+        };
         Some(RoomUsage { nodes, store })
     }
 

@@ -28,6 +28,9 @@ const MAX_STACKED_POINTS: usize = 5_000;
 /// Number of markers on each line of a chart that overlays arms.
 const MARKERS_PER_LINE: usize = 8;
 
+/// Lowest start of the logarithmic latency axis. Older result files have latencies of 0, which it cannot show.
+const MIN_LATENCY_MS: f64 = 0.1;
+
 const MAIN_LINE: Stroke = Stroke::solid(BLUE, 1.5);
 const DEMAND_LINE: Stroke = Stroke::dashed(BLACK, 1.0, Dash::MEDIUM);
 const SECONDARY_LINE: Stroke = Stroke::dashed(RED, 1.25, Dash::DOTTED);
@@ -94,7 +97,11 @@ impl Scale {
             max_clients: node_totals.map(f64::from).fold(max_of(&|_, stats| stats.clients.max), f64::max),
             max_latency_ms: max_of(&|_, stats| stats.p99_ms.map_or(0.0, |p99| p99.max))
                 .max(slo_ms.unwrap_or_default()),
-            min_latency_ms: latencies.map(|p99| p99.min).chain(slo_ms).fold(f64::INFINITY, f64::min),
+            min_latency_ms: latencies
+                .map(|p99| p99.min)
+                .chain(slo_ms)
+                .fold(f64::INFINITY, f64::min)
+                .max(MIN_LATENCY_MS),
             slo_ms,
             warm_up_seconds: warm_up_seconds as f64,
             events: end_of_warm_up.into_iter().chain(faults).collect(),

@@ -25,7 +25,7 @@
 //! that sent the command. `Clients` is the one part that all components share: the connections, the queue of
 //! proposals, and the counters.
 //!
-//! Dependencies between the modules point one way. `tests/session/layers.rs` lists their order, and enforces it.
+//! Dependencies between the modules point one way. `../tests/session/layers.rs` lists their order, and enforces it.
 
 mod audit;
 mod background_jobs;

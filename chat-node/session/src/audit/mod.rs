@@ -4,7 +4,7 @@
 //! the proposal, but only one logs it: the worker that has recorded the client's request, or for an automatic change
 //! the first worker of the proposing node. A replay meets neither condition.
 //!
-//! Reads and rejected attempts propose nothing. Their handlers log them with the methods in `clients/audit.rs`.
+//! Reads and rejected attempts propose nothing. Their handlers log them with the methods in `../clients/audit.rs`.
 
 mod channels;
 mod directory;

@@ -1,4 +1,4 @@
-//! Saves the logs of test rooms, from which `released_logs/record.rs` selects a release's sample. The test rooms of `chat-state` and
+//! Saves the logs of test rooms, from which `../released_logs/record.rs` selects a release's sample. The test rooms of `chat-state` and
 //! `chat-session` both include this file.
 
 use std::{

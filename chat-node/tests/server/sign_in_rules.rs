@@ -215,10 +215,10 @@ fn leaving_a_group_disables_every_sign_in_method() {
     assert!(!room.can_resume(&resume));
     room.assert_rejects(&earlier, NOT_ADMITTED);
 
-    // Nothing was deleted.
+    // The account is intact, but its revoked session does not return.
     let mut back = room.sign_in("ann", &room.token_with_groups("ann", &["staff"]), "");
     assert_eq!(ways(), [true, true]);
-    assert!(room.can_resume(&resume));
+    assert!(!room.can_resume(&resume));
     back.send("NS DROP ann");
     back.wait(ENDED);
 }

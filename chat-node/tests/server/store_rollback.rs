@@ -61,7 +61,7 @@ fn postgres_clean_restore(nodes: Nodes) {
     assert_new_lineage(
         Postgres::start(),
         nodes,
-        |server| server.run_client("pg_dump", &["--format=custom", "--file=dump"]),
+        |server| dump_postgres(server, "--format=custom"),
         |server, ()| server.run_client("pg_restore", &["--clean", "dump"]),
     );
 }
@@ -75,11 +75,17 @@ fn postgres_data_only_restore(nodes: Nodes) {
         EXCEPTION WHEN lock_not_available THEN PERFORM pg_sleep(0.01); END; END LOOP; END $$;
         TRUNCATE room, shards, entries, files, run, nodes, heartbeats";
     let load = ["--single-transaction", "--set=ON_ERROR_STOP=1", "--command", TRUNCATE, "--file=dump"];
-    let dump = |server: &Postgres| {
-        wait_until("all tables exist", || server.execute("SELECT format FROM chatroom_lounge.room") == ["2"]);
-        server.run_client("pg_dump", &["--data-only", "--file=dump"]);
-    };
+    let dump = |server: &Postgres| dump_postgres(server, "--data-only");
     assert_new_lineage(Postgres::start(), nodes, dump, |server, ()| server.run_client("psql", &load));
+}
+
+/// Writes the file `dump` once the room has all its tables.
+///
+/// A new room adds a table shortly after it reaches its feature level. An earlier dump lacks that table, and cannot be
+/// loaded into the same database.
+fn dump_postgres(server: &Postgres, option: &str) {
+    wait_until("all tables exist", || server.execute("SELECT format FROM chatroom_lounge.room") == ["2"]);
+    server.run_client("pg_dump", &[option, "--file=dump"]);
 }
 
 fn valkey_restored_keys(nodes: Nodes) {

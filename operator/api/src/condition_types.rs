@@ -156,6 +156,7 @@ pub const DEADLINE_EXCEEDED: &str = "ProgressDeadlineExceeded";
 pub const TWO_AUTOSCALERS: &str = "TwoAutoscalers";
 pub const TARGETS_WORKLOAD: &str = "TargetsWorkload";
 pub const BELOW_TOLERANCE: &str = "BelowTolerance";
+pub const MORE_NODES_DO_NOT_HELP: &str = "MoreNodesDoNotHelp";
 pub const TOO_MANY_CLIENTS: &str = "TooManyClients";
 pub const NODE_WAITING: &str = "WaitingForMembership";
 pub const NODE_JOINING: &str = "Joining";

@@ -9,6 +9,7 @@
 //! may then only mean that clients cannot connect.
 
 mod balance;
+mod cpu_relief;
 mod forecast;
 mod objective;
 mod recommendation;
@@ -78,6 +79,9 @@ pub struct Decision {
     pub reason: String,
     /// The forecast on which the decision is based. `None` if the policy has no objective.
     pub forecast: Option<Forecast>,
+    /// Explains why the room does not grow although its CPU usage or its processing delay is too high. `None` unless
+    /// more nodes have proven not to help.
+    pub cpu_growth_limit: Option<String>,
 }
 
 /// The demand forecast of a scaling decision, and the headroom that was added to it. Amounts are in clients.
@@ -98,6 +102,8 @@ pub struct Forecast {
 pub struct Autoscaler {
     by_targets: TargetScaler,
     by_objective: Option<Box<ObjectiveScaler>>,
+    /// Whether the target scaler has required more nodes than the objective in the last decision.
+    is_above_objective: bool,
 }
 
 impl Autoscaler {
@@ -141,10 +147,16 @@ impl Autoscaler {
             return by_objective;
         }
         let by_targets = self.by_targets.decide(policy, observation, now);
-        // Without load targets, the target scaler only reacts to processing delay. Keep the nodes that it
-        // added for the scale-down window, or the remaining nodes would be overloaded again immediately.
-        let targets_apply = has_targets || self.by_targets.recently_needed_more_than_min(policy, now);
-        if targets_apply && by_targets.replicas > by_objective.replicas { by_targets } else { by_objective }
+        // Without load targets, the target scaler only reacts to processing delay. It must also remove the nodes that
+        // it added, at its own pace, or the remaining nodes would be overloaded again immediately.
+        let targets_apply = has_targets
+            || self.is_above_objective
+            || self.by_targets.recently_needed_more_than_min(policy, now);
+        self.is_above_objective = targets_apply && by_targets.replicas > by_objective.replicas;
+        if self.is_above_objective {
+            return by_targets;
+        }
+        Decision { cpu_growth_limit: by_targets.cpu_growth_limit, ..by_objective }
     }
 }
 

@@ -5,11 +5,13 @@
 //!   nodes, whichever is more. While it is full and rejects clients, it grows by 50% at a time.
 //! - The room scales down to the highest recommendation in the stabilization window, by at most 25% (or one
 //!   node) per minute.
+//! - High CPU usage or delay grows the room only while added nodes lower the CPU usage (`cpu_relief.rs`).
 
 use std::time::Duration;
 
 use crate::{
-    Decision, Observation, Policy, Saturation,
+    Decision, Observation, Policy, Saturation, Targets,
+    cpu_relief::{CpuGrowth, CpuRelief},
     forecast::TrendForecaster,
     recommendation::{self, Recommendation},
     window::Window,
@@ -25,6 +27,9 @@ const SCALE_DOWN_PERIOD: Duration = Duration::from_secs(60);
 /// Time after a scale-up during which a high processing delay does not trigger another scale-up. This lets
 /// the new nodes take over load first.
 const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
+/// Time for which a limit on growth is still reported after it last held the room back. It keeps the report stable while
+/// the CPU usage hovers around its target.
+const LIMIT_REPORT_PERIOD: Duration = Duration::from_secs(60);
 
 /// Per-room state of the target-tracking autoscaler, which scales the room to keep the load per node near a
 /// target.
@@ -32,6 +37,9 @@ const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
 pub(crate) struct TargetScaler {
     samples: Window<Sample>,
     forecast: TrendForecaster,
+    cpu_relief: CpuRelief,
+    /// Last time at which `cpu_relief` kept the room from growing.
+    held_back_at: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -44,6 +52,11 @@ impl TargetScaler {
     pub(crate) fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
         let Observation { replicas, nodes, is_healthy } = observation;
         let mut recommended = recommendation::recommend(policy, nodes);
+        let cpu_growth = self.cpu_relief.observe(observation, now);
+        let may_grow = cpu_growth == CpuGrowth::Allowed;
+        if !may_grow && hold_back_cpu_growth(policy, observation, &mut recommended) {
+            self.held_back_at = Some(now);
+        }
         // The number of waiting clients is unknown, so grow by 50% and estimate again once the new nodes
         // serve.
         if *is_healthy && observation.saturation(policy) == Saturation::WholeRoom {
@@ -53,13 +66,25 @@ impl TargetScaler {
                 recommended.reason += "; the room is full and is rejecting clients";
             }
         }
-        if *is_healthy {
-            self.adjust_for_delay(policy, observation, now, &mut recommended);
+        if *is_healthy && let Some(reason) = describe_excessive_delay(policy, observation) {
+            if !may_grow {
+                self.held_back_at = Some(now);
+            }
+            self.adjust_for_delay(policy, *replicas, may_grow, reason, now, &mut recommended);
         }
         self.adjust_for_forecast(policy, now, &mut recommended);
         self.record(policy, Sample { replicas: *replicas, needed: recommended.replicas }, now);
-        let decision =
-            |replicas, why: &str| Decision { replicas, reason: recommended.reason + why, forecast: None };
+        let is_held_back = self.held_back_at.is_some_and(|at| now < at + LIMIT_REPORT_PERIOD);
+        let cpu_growth_limit = match cpu_growth {
+            CpuGrowth::Futile(measurements) if is_held_back => Some(measurements),
+            _ => None,
+        };
+        let decision = |replicas, why: &str| Decision {
+            replicas,
+            reason: recommended.reason + why,
+            forecast: None,
+            cpu_growth_limit,
+        };
         if *replicas < policy.min || *replicas > policy.max {
             let replicas = (*replicas).clamp(policy.min, policy.max);
             return decision(replicas, "; the replica count is outside the configured minimum and maximum");
@@ -102,39 +127,27 @@ impl TargetScaler {
         self.samples.values_within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
     }
 
-    /// Raises `recommended` to 25% above the current replica count if more than half of the nodes exceed the
-    /// policy's maximum processing delay.
+    /// Raises `recommended` to 25% above `replicas`, because the processing delay is too high.
     ///
-    /// Shortly after a scale-up, it recommends the current replica count instead. Does nothing if
+    /// Shortly after a scale-up, or unless `may_grow` is set, it recommends `replicas` instead. Does nothing if
     /// `recommended` is already a scale-up.
     fn adjust_for_delay(
         &self,
         policy: &Policy,
-        observation: &Observation,
+        replicas: u32,
+        may_grow: bool,
+        reason: String,
         now: Duration,
         recommended: &mut Recommendation,
     ) {
-        let Some(max_delay_ms) = policy.max_delay_ms else { return };
-        let replicas = observation.replicas;
-        let delays = observation
-            .nodes
-            .iter()
-            .flatten()
-            .map(|load| load.delay_ms)
-            .filter(|delay_ms| *delay_ms > max_delay_ms);
-        let (count, longest) =
-            delays.fold((0, 0), |(count, longest), delay_ms| (count + 1, delay_ms.max(longest)));
-        if 2 * count <= observation.nodes.len() || recommended.replicas > replicas {
+        if recommended.replicas > replicas {
             return;
         }
         let is_in_cooldown =
             self.samples.values_within(DELAY_SCALE_UP_COOLDOWN, now).any(|sample| sample.replicas < replicas);
-        let more = if is_in_cooldown { 0 } else { replicas.div_ceil(4) };
+        let more = if may_grow && !is_in_cooldown { replicas.div_ceil(4) } else { 0 };
         recommended.replicas = (replicas + more).min(policy.max);
-        recommended.reason = format!(
-            "{count} of {} nodes have a processing delay of up to {longest} ms",
-            observation.nodes.len()
-        );
+        recommended.reason = reason;
     }
 
     /// Raises the recommended replica count if the load forecast requires more nodes.
@@ -162,6 +175,38 @@ impl TargetScaler {
             policy.scale_up_window.max(policy.scale_down_window).max(SCALE_DOWN_PERIOD),
         );
     }
+}
+
+/// Keeps the CPU target from recommending more than the current replica count. Returns whether that changed
+/// `recommended`.
+fn hold_back_cpu_growth(
+    policy: &Policy,
+    observation: &Observation,
+    recommended: &mut Recommendation,
+) -> bool {
+    let without_cpu_target = Policy { targets: Targets { cpu: None, ..policy.targets }, ..policy.clone() };
+    let for_other_targets = recommendation::recommend(&without_cpu_target, &observation.nodes);
+    let replicas = observation.replicas;
+    if recommended.replicas <= replicas.max(for_other_targets.replicas) {
+        return false;
+    }
+    if for_other_targets.replicas > replicas {
+        *recommended = for_other_targets;
+    } else {
+        recommended.replicas = replicas.clamp(policy.min, policy.max);
+        recommended.exact = f64::from(replicas);
+    }
+    true
+}
+
+/// Returns a description of the processing delay if more than half of the nodes exceed the policy's maximum.
+fn describe_excessive_delay(policy: &Policy, observation: &Observation) -> Option<String> {
+    let max_delay_ms = policy.max_delay_ms?;
+    let delays = observation.nodes.iter().flatten().map(|load| load.delay_ms);
+    let excessive = delays.filter(|delay_ms| *delay_ms > max_delay_ms);
+    let (count, longest, nodes) = (excessive.clone().count(), excessive.max()?, observation.nodes.len());
+    (2 * count > nodes)
+        .then(|| format!("{count} of {nodes} nodes have a processing delay of up to {longest} ms"))
 }
 
 /// Returns the highest replica count that a room with `replicas` nodes may reach within [`SCALE_UP_PERIOD`].

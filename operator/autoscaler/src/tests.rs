@@ -188,6 +188,102 @@ fn a_room_scales_up_while_most_nodes_exceed_the_delay_limit() {
     assert_eq!(observe(&mut room, &[80, 80, 80, 80, 0]).replicas, 7);
 }
 
+/// The CPU usage of a room in millicores: the part that each node has, and the part that the nodes divide.
+#[derive(Clone, Copy)]
+struct CpuCost {
+    per_node: u32,
+    divisible: u32,
+}
+
+impl Room {
+    /// Runs a room with 600 clients whose nodes are throttled at 500 millicores, and are delayed from 300 millicores on.
+    /// The measured CPU usage is off by up to 10%.
+    fn run_with_cpu(&mut self, time: Duration, cost: CpuCost) -> Decision {
+        let run_one_second = |second: u64| {
+            let nodes = self.replicas;
+            let needed = cost.per_node + cost.divisible / nodes;
+            let cpu = needed.min(500);
+            let load = Load {
+                connections: 600 / nodes,
+                deliveries: 60_000 / nodes * cpu / needed,
+                cpu: cpu * [100, 110, 95, 90, 105][second as usize % 5] / 100,
+                delay_ms: if needed > 300 { 100 } else { 0 },
+                ..Load::default()
+            };
+            self.observe(&Observation {
+                replicas: nodes,
+                nodes: vec![Some(load); nodes as usize],
+                is_healthy: true,
+            })
+        };
+        (0..time.as_secs()).map(run_one_second).last().expect("at least a second")
+    }
+}
+
+/// Returns a policy with a CPU target of 300 millicores, and a policy with an objective and a delay limit.
+fn cpu_bound_policies() -> [Policy; 2] {
+    let without_targets = Policy { max_connections: 1_000, targets: Targets::default(), ..policy() };
+    let objective = Some(Objective { waiting_percent: 0.1, node_failures: 0 });
+    [
+        Policy { targets: Targets { cpu: Some(300), ..Targets::default() }, ..without_targets.clone() },
+        Policy { objective, max_delay_ms: Some(50), ..without_targets },
+    ]
+}
+
+#[test]
+fn a_room_stops_growing_if_more_nodes_do_not_lower_the_cpu_usage() {
+    let cost = CpuCost { per_node: 380, divisible: 20 };
+    for (policy, (initial, max)) in cpu_bound_policies().into_iter().zip([(1, 2), (12, 19)]) {
+        let mut room = Room::new(policy, initial);
+        room.run_with_cpu(5 * MINUTE, cost);
+        for _ in 0..20 {
+            room.run_with_cpu(MINUTE, CpuCost { per_node: 500, ..cost });
+            room.run_with_cpu(5 * MINUTE, cost);
+        }
+        let decision = room.run_with_cpu(MINUTE, cost);
+        assert!((initial + 1..=max).contains(&decision.replicas), "{decision:?}");
+        let limit = decision.cpu_growth_limit.expect("the limit is reported");
+        assert!(
+            limit.contains(&format!("to {} nodes did not lower the CPU usage", room.replicas)),
+            "{limit}"
+        );
+
+        let calm = room.run_with_cpu(30 * MINUTE, CpuCost { per_node: 10, divisible: 20 });
+        assert_eq!((calm.replicas, calm.cpu_growth_limit), (1, None));
+    }
+}
+
+#[test]
+fn a_room_grows_while_more_nodes_lower_the_cpu_usage_or_raise_the_throughput() {
+    for policy in cpu_bound_policies() {
+        let mut room = Room::new(policy, 1);
+        // The nodes are throttled until there are 7 of them, and 12 nodes meet the target.
+        let cost = CpuCost { per_node: 50, divisible: 3_000 };
+        let decision = room.run_with_cpu(5 * MINUTE, cost);
+        assert!((12..=15).contains(&decision.replicas), "{decision:?}");
+        // A delay limit has no target size, so the room tries a quarter fewer nodes from time to time.
+        for _ in 0..60 {
+            let decision = room.run_with_cpu(MINUTE / 2, cost);
+            assert!(
+                (9..=15).contains(&decision.replicas) && decision.cpu_growth_limit.is_none(),
+                "{decision:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_limited_room_grows_again_for_a_higher_load_and_for_other_targets() {
+    let [policy, _] = cpu_bound_policies();
+    let mut room = Room::new(policy, 1);
+    let cost = CpuCost { per_node: 330, divisible: 0 };
+    assert!(room.run_with_cpu(5 * MINUTE, cost).cpu_growth_limit.is_some());
+    room.policy.targets.connections = Some(200);
+    assert_eq!(room.run_with_cpu(5 * MINUTE, cost).replicas, 3);
+    let decision = room.run_with_cpu(10 * MINUTE, CpuCost { per_node: 50, divisible: 3_000 });
+    assert!(decision.replicas >= 12 && decision.cpu_growth_limit.is_none(), "{decision:?}");
+}
+
 #[test]
 fn look_ahead_scales_up_before_a_rising_load_requires_it() {
     let rise = |look_ahead| {

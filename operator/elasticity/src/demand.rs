@@ -39,6 +39,14 @@ impl Curve {
         self.stages.iter().map(|(_, target)| *target).fold(self.start, u32::max)
     }
 
+    /// Returns the number of clients that the curve does not exceed for `percent` of its duration.
+    pub fn percentile(&self, percent: u32) -> u32 {
+        let mut values: Vec<f64> = self.values_per_second().collect();
+        let Some(last) = values.len().checked_sub(1) else { return self.start };
+        let index = last * percent.min(100) as usize / 100;
+        values.select_nth_unstable_by(index, f64::total_cmp).1.round() as u32
+    }
+
     fn initial_clients(&self) -> u32 {
         let jumps = self.stages.iter().take_while(|(duration, _)| duration.is_zero());
         jumps.last().map_or(self.start, |(_, target)| *target)

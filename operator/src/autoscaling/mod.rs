@@ -24,7 +24,9 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
     kubernetes::{events, rooms::StoredRoom},
-    reconcile::{Context, apply::write_scale, observe::find_other_operator},
+    reconcile::{
+        Context, apply::write_scale, observe::find_other_operator, scaling_decisions::ScalingReport,
+    },
 };
 
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -139,7 +141,11 @@ async fn autoscale_room(
     let lead_time = state.autoscaler.schedule_lead_time(&policy, now);
     let policy = with_scheduled_minimum(policy, &room.spec, now_utc, lead_time);
     let decision = state.autoscaler.decide(&policy, &observation, now);
-    let last = context.scaling_decisions.latest(&key);
+    let ScalingReport { decision: last, cpu_growth_limit } = context.scaling_decisions.report(&key);
+    if decision.cpu_growth_limit != cpu_growth_limit {
+        context.scaling_decisions.set_cpu_growth_limit(key.clone(), decision.cpu_growth_limit);
+        context.caches.node_monitor.trigger_reconcile(object_ref(room));
+    }
     state.save_checkpoint_if_due(context, room, now).await;
     let to = i32::try_from(decision.replicas).unwrap_or(i32::MAX);
     if to < replicas && is_in_scale_down_cooldown(room, last.as_ref(), now_utc) {

@@ -167,7 +167,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         Ok(observed) => observed,
         Err(error) => return handle_observe_error(chat_room, error, context).await,
     };
-    observed.scaling_decision = context.scaling_decisions.latest(&room_key(chat_room));
+    observed.scaling = context.scaling_decisions.report(&room_key(chat_room));
     let now = Timestamp::now();
     let validated = validate(chat_room, &observed, defaults);
     let wait =

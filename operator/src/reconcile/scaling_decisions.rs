@@ -7,27 +7,39 @@ use std::{
 
 use api::ScalingDecision;
 
-/// The latest scaling decision for each autoscaled room, keyed by `namespace/name`.
+/// What the autoscaler reports about one room.
+#[derive(Clone, Debug, Default)]
+pub struct ScalingReport {
+    /// The latest decision that changed the room's size, or `None` if there has been none since this operator became the
+    /// leader.
+    pub decision: Option<ScalingDecision>,
+    /// See [`autoscaler::Decision::cpu_growth_limit`].
+    pub cpu_growth_limit: Option<String>,
+}
+
+/// The report of each autoscaled room, keyed by `namespace/name`.
 #[derive(Debug, Default)]
-pub struct ScalingDecisions(Mutex<BTreeMap<String, ScalingDecision>>);
+pub struct ScalingDecisions(Mutex<BTreeMap<String, ScalingReport>>);
 
 impl ScalingDecisions {
-    /// Returns the latest decision for a room, or `None` if there has been none since this operator became the
-    /// leader.
-    pub fn latest(&self, room: &str) -> Option<ScalingDecision> {
-        self.lock().get(room).cloned()
+    pub fn report(&self, room: &str) -> ScalingReport {
+        self.lock().get(room).cloned().unwrap_or_default()
     }
 
     pub fn record(&self, room: String, decision: ScalingDecision) {
-        self.lock().insert(room, decision);
+        self.lock().entry(room).or_default().decision = Some(decision);
     }
 
-    /// Drops the decisions of the rooms that are not in `rooms`.
+    pub fn set_cpu_growth_limit(&self, room: String, limit: Option<String>) {
+        self.lock().entry(room).or_default().cpu_growth_limit = limit;
+    }
+
+    /// Drops the reports of the rooms that are not in `rooms`.
     pub fn retain(&self, rooms: &BTreeSet<String>) {
         self.lock().retain(|room, _| rooms.contains(room));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ScalingDecision>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ScalingReport>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

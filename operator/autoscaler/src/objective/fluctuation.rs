@@ -16,6 +16,9 @@ const MIN_CHANGE_FRACTION: f64 = 0.05;
 const MIN_CHANGE_SIGMAS: f64 = 4.0;
 /// Minimum size of a significant change, as a multiple of the measured noise.
 const MIN_CHANGE_NOISE_MULTIPLE: f64 = 14.0;
+/// Maximum mean deviation of a level load from its typical value, as a fraction of that value. Normally distributed
+/// noise with a standard deviation of 10% has a mean deviation of 8%.
+const MAX_LEVEL_DEVIATION: f64 = 0.12;
 
 /// Rolling medians of the load and of its noise. Samples are stored latest first.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +29,8 @@ pub(super) struct Fluctuation {
     /// The changes without their trend, as fractions of the load.
     noise_samples: VecDeque<f64>,
     typical_load: f64,
+    /// Mean absolute difference between `loads` and `typical_load`.
+    mean_deviation: f64,
     noise: f64,
     next_sample_at: Duration,
 }
@@ -44,6 +49,8 @@ impl Fluctuation {
         self.loads.push_front(clients);
         self.loads.truncate(WINDOW_SAMPLES);
         self.typical_load = median(&self.loads);
+        let deviations = self.loads.iter().map(|load| (load - self.typical_load).abs());
+        self.mean_deviation = deviations.sum::<f64>() / self.loads.len() as f64;
     }
 
     fn record_change(&mut self, from: f64, to: f64) {
@@ -62,6 +69,11 @@ impl Fluctuation {
 
     pub(super) fn typical_load(&self) -> f64 {
         self.typical_load
+    }
+
+    /// Returns whether the load of the last hour has stayed near its typical value.
+    pub(super) fn is_level(&self) -> bool {
+        self.mean_deviation <= MAX_LEVEL_DEVIATION * self.typical_load
     }
 
     /// Returns the number of clients by which a load of `clients` must change to stand out from the room's

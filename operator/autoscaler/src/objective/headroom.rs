@@ -2,7 +2,7 @@
 //!
 //! In inventory control, this is the safety stock for a fill rate. It is computed by historical simulation: the
 //! headroom is the smallest one with which the recent forecast errors would have met the objective. A forecast that
-//! was too high never adds headroom.
+//! was too high never adds headroom, and neither does an error that the room's slack absorbed.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::window::SlidingMax;
 const BIN_COUNT: usize = 32;
 /// Fraction of the allowed waiting time that the headroom plans for. The rest is a reserve for surges that are
 /// larger than all earlier surges.
-const PLANNED_BUDGET_FRACTION: f64 = 0.6;
+const PLANNED_BUDGET_FRACTION: f64 = 0.4;
 /// Maximum headroom, as a multiple of the level of the load. No headroom covers every burst, so this bounds what
 /// bursts cost.
 const MAX_RELATIVE_HEADROOM: f64 = 1.25;
@@ -29,6 +29,9 @@ pub(super) struct ForecastOutcome {
     pub(super) demand: f64,
     /// Amount by which the demand exceeded the forecast, or 0.
     pub(super) shortfall: f64,
+    /// Capacity that the room had beyond the forecast and its headroom when the forecast was made. It comes from rounding
+    /// up to whole nodes, from hysteresis, and from the minimum size of the room.
+    pub(super) slack: f64,
     /// Size of the load when the forecast was made, without dips and bursts that are expected to pass. Errors are
     /// assumed to be proportional to it.
     pub(super) level: f64,
@@ -36,7 +39,8 @@ pub(super) struct ForecastOutcome {
     pub(super) is_flat_or_falling: bool,
 }
 
-/// The distribution of the forecast errors, with exponential forgetting. An error is a shortfall divided by its level.
+/// The distribution of the forecast errors, with exponential forgetting. An error is the part of a shortfall
+/// that exceeded the slack, divided by its level.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ErrorDistribution {
     /// Histogram of the errors, in ascending order. The last bin includes all errors above the maximum headroom.
@@ -65,7 +69,8 @@ impl ErrorDistribution {
         self.history_weight = self.history_weight * LEARNING_DECAY + (1.0 - LEARNING_DECAY);
 
         self.surges.record(&outcome, horizon, now);
-        let shortfall = outcome.shortfall.min(self.surges.max_planned_shortfall());
+        let planned_shortfall = outcome.shortfall.min(self.surges.max_planned_shortfall());
+        let shortfall = (planned_shortfall - outcome.slack).max(0.0);
         let position = shortfall / outcome.level / MAX_RELATIVE_HEADROOM;
         let bin = &mut self.bins[((position * BIN_COUNT as f64) as usize).min(BIN_COUNT - 1)];
         bin.level += outcome.level;

@@ -1,17 +1,27 @@
-//! Keeps the fluctuation of a load from scaling the room down and up again.
+//! Keeps the fluctuation of a load from scaling the room down and up again, because both steps move clients.
 //!
-//! Users come and go at random, so the client count is modelled as Poisson-distributed. Its standard
-//! deviation, σ, is the square root of the demand.
+//! The fluctuation has two sources, and each has a deadband:
+//!
+//! - Users come and go at random, so the client count is Poisson-distributed around its mean. Its standard
+//!   deviation, σ, is the square root of the demand.
+//! - The mean itself is noisy. That noise is measured as the depth of the load's dips (`dips.rs`).
 
 use std::time::Duration;
 
-use super::{PEAK_WINDOW, fluctuation, sizing::Requirement};
+use super::{PEAK_WINDOW, dips::DIP_MEMORY, fluctuation, sizing::Requirement};
 use crate::{Forecast, window::SlidingMax};
 
 /// How far the demand must fall below its peak before it counts as declining, in σ.
 ///
 /// A constant load stays within about 4σ on either side of its mean.
 const DEADBAND_SIGMAS: f64 = 10.0;
+/// Depth of the dips that random arrivals alone cause, in σ. The deadband of [`DEADBAND_SIGMAS`] covers them.
+const RANDOM_DIP_SIGMAS: f64 = 5.0;
+/// Width of the deadband for noise, as a multiple of the deepest recent dip. The next dip may be deeper.
+const DEADBAND_DIP_MULTIPLE: f64 = 1.1;
+/// A forecast extrapolates the noise, so the deadband widens with the forecast horizon: by the depth of one more dip at
+/// this horizon and above.
+const FULL_AMPLIFICATION_HORIZON: Duration = Duration::from_mins(5);
 
 /// Returns the capacity that a room gets when it is scaled: the required capacity plus 1σ, so that the next
 /// fluctuation does not scale it again.
@@ -23,13 +33,41 @@ fn sigma(requirement: &Requirement) -> f64 {
     requirement.forecast.demand.sqrt()
 }
 
-/// A deadband between a scale-up and the next scale-down. Once the demand has fallen through the deadband, the
-/// room follows it down closely until the next scale-up.
+/// The noise of a level load. Amounts are in clients. The default is a load without noise.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Noise {
+    pub(super) typical_load: f64,
+    /// Depth of the deepest recent dip.
+    pub(super) dip_depth: f64,
+}
+
+impl Noise {
+    /// Returns the maximum capacity that the noise retains in addition to the requirement.
+    fn deadband(self, requirement: &Requirement) -> f64 {
+        // Independent sources of fluctuation add in quadrature.
+        let random_depth = RANDOM_DIP_SIGMAS * sigma(requirement);
+        let noise_depth = (self.dip_depth.powi(2) - random_depth.powi(2)).max(0.0).sqrt();
+        let amplification =
+            requirement.forecast.horizon.div_duration_f64(FULL_AMPLIFICATION_HORIZON).min(1.0);
+        let width = (DEADBAND_DIP_MULTIPLE + amplification) * noise_depth;
+        // The deadband starts at the typical load, so that it does not sink with each dip.
+        let below_typical_load = self.typical_load - requirement.forecast.demand;
+        width + below_typical_load.clamp(0.0, width)
+    }
+}
+
+/// The deadbands between a scale-up and the next scale-down.
+///
+/// Once the demand has fallen through the deadband for random arrivals, that deadband ends until the next scale-up. The
+/// deadband for noise follows a declining demand down.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hysteresis {
-    /// The demand since the last scale-up. Its peak is the upper end of the deadband.
+    /// The demand since the last scale-up. Its peak is the upper end of the deadband for random arrivals.
     demand_since_scale_up: SlidingMax<f64>,
+    /// The required capacities of the last forecast horizon.
     recent_capacities: SlidingMax<f64>,
+    /// The required capacities of the period in which dips are measured.
+    peak_capacities: SlidingMax<f64>,
 }
 
 impl Hysteresis {
@@ -50,6 +88,7 @@ impl Hysteresis {
         &mut self,
         requirement: &Requirement,
         headroom: f64,
+        noise: Noise,
         now: Duration,
     ) -> f64 {
         let capacity = requirement.capacity();
@@ -58,11 +97,14 @@ impl Hysteresis {
         let recent_capacity = self.recent_capacities.push(capacity, now, retention).min(capacity + headroom);
 
         let (demand, sigma) = (requirement.forecast.demand, sigma(requirement));
+        let peak_capacity = self.peak_capacities.push(capacity, now, DIP_MEMORY);
+        let retained = recent_capacity.max(peak_capacity.min(capacity + noise.deadband(requirement)));
+
         let below_peak = self.demand_since_scale_up.push(demand, now, PEAK_WINDOW) - demand;
         if below_peak > DEADBAND_SIGMAS * sigma {
-            return recent_capacity;
+            return retained;
         }
         // Within the deadband, retain enough for a return to the peak, with twice the margin of a scale-up.
-        recent_capacity.max(capacity + below_peak + 2.0 * sigma)
+        retained.max(capacity + below_peak + 2.0 * sigma)
     }
 }

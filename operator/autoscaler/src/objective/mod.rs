@@ -8,8 +8,9 @@
 //!   that a node holds (`node_capacity.rs`).
 //! - Forecasts: from the recent load (`forecaster.rs`), and from earlier days (`seasonal.rs`).
 //! - The headroom for the objective (`headroom.rs`), and the resulting number of nodes (`sizing.rs`).
-//! - What delays a scale-down: sudden falls of the load (`falls.rs`), and hysteresis (`hysteresis.rs`).
-//!   `fluctuation.rs` decides which changes of the load are significant.
+//! - What delays a scale-down: sudden falls of the load (`falls.rs`), and hysteresis (`hysteresis.rs`), whose
+//!   deadband follows the measured dips of the load (`dips.rs`). `fluctuation.rs` decides which changes of the load
+//!   are significant.
 //! - What survives a restart of the operator (`checkpoint.rs`).
 //!
 //! Constants without a stated source were tuned on public load traces and synthetic curves; see
@@ -17,6 +18,7 @@
 
 mod checkpoint;
 mod demand;
+mod dips;
 mod falls;
 mod fluctuation;
 mod forecaster;
@@ -33,10 +35,11 @@ pub use self::checkpoint::Checkpoint;
 use self::{
     checkpoint::CheckpointTracker,
     demand::DemandEstimator,
+    dips::DipTracker,
     falls::FallDetector,
     fluctuation::Fluctuation,
     forecaster::{Conditions, Forecaster},
-    hysteresis::Hysteresis,
+    hysteresis::{Hysteresis, Noise},
     node_capacity::NodeCapacity,
     seasonal::SeasonalModel,
     sizing::{Requirement, Sizing},
@@ -51,7 +54,7 @@ use crate::{
 const STEP: Duration = Duration::from_secs(5);
 /// Minimum headroom, as a fraction of the demand. With less headroom, new clients need several attempts to
 /// reach a node with a free connection slot.
-const MIN_HEADROOM_FRACTION: f64 = 0.03;
+const MIN_HEADROOM_FRACTION: f64 = 0.02;
 /// Maximum short-term forecast, as a multiple of the demand. A jump is over within seconds, so its pace says
 /// little about the whole horizon.
 const MAX_EXTRAPOLATED_MULTIPLE: f64 = 2.5;
@@ -93,7 +96,10 @@ pub(crate) struct ObjectiveScaler {
     seasonal: SeasonalModel,
     /// Demand that the seasonal model expects within the forecast horizon, or 0 if it expects no rush.
     seasonal_forecast: f64,
+    dips: DipTracker,
     hysteresis: Hysteresis,
+    /// Slack after the latest decision. See [`headroom::ForecastOutcome::slack`].
+    slack: f64,
     /// Replica counts that the load recently required. The room does not scale down below their maximum.
     recent_targets: SlidingMax<u32>,
     checkpoint_tracker: CheckpointTracker,
@@ -125,12 +131,14 @@ impl ObjectiveScaler {
         let sizing = Sizing::new(policy, objective, clients_per_node, peak);
 
         let replicas = self.choose_replicas(&requirement, &sizing, observation, now);
+        let forecast_with_headroom = requirement.forecast.expected + self.headroom(requirement.peak_demand);
+        self.slack = (sizing.capacity(replicas) - forecast_with_headroom).max(0.0);
         let reason = if replicas == observation.replicas {
             String::new()
         } else {
             sizing.explain(&requirement, replicas)
         };
-        Decision { replicas, reason, forecast: Some(requirement.forecast) }
+        Decision { replicas, reason, forecast: Some(requirement.forecast), cpu_growth_limit: None }
     }
 
     /// Returns how long before a known deadline a node must be requested.
@@ -184,6 +192,7 @@ impl ObjectiveScaler {
             self.seasonal.clear_current_slot();
         }
 
+        self.dips.observe(demand, now);
         let rise_within_horizon = demand - self.forecaster.earlier_demand().unwrap_or(demand);
         self.seasonal.observe(demand, rise_within_horizon, &self.fluctuation, now);
         self.seasonal_forecast = self.seasonal.forecast(demand, now, horizon);
@@ -193,6 +202,8 @@ impl ObjectiveScaler {
             may_be_held: self.falls.is_stabilizing(now),
             seasonal_forecast: self.seasonal_forecast,
             allowed_waiting: objective.waiting_percent / 100.0,
+            clients_per_node,
+            slack: self.slack,
         };
         self.forecaster.update(&steps, conditions, now);
         self.check_for_unsaved_changes(now);
@@ -233,6 +244,15 @@ impl ObjectiveScaler {
         Requirement { forecast, min_capacity, peak_demand, is_seasonal, is_full }
     }
 
+    /// Returns the noise for which the room retains nodes. It retains none for a load that is not level, because staying
+    /// sized for the peaks of such a load would cost too much.
+    fn noise(&self) -> Noise {
+        if !self.fluctuation.is_level() {
+            return Noise::default();
+        }
+        Noise { typical_load: self.fluctuation.typical_load(), dip_depth: self.dips.depth() }
+    }
+
     /// Scales up at once, and scales down only if the lower load can be trusted to last.
     fn choose_replicas(
         &mut self,
@@ -244,8 +264,8 @@ impl ObjectiveScaler {
         let (policy, replicas) = (sizing.policy, observation.replicas);
         let target = sizing.replicas(hysteresis::target_capacity(requirement));
         let recent_target = self.recent_targets.push(target, now, falls::detection_period(policy));
-        let retained =
-            self.hysteresis.retained_capacity(requirement, self.headroom(requirement.peak_demand), now);
+        let headroom = self.headroom(requirement.peak_demand);
+        let retained = self.hysteresis.retained_capacity(requirement, headroom, self.noise(), now);
         // The short-term forecast and its headroom must not add nodes while the load falls.
         let may_scale_up_for_forecast = self.falls.is_rising() || requirement.is_full;
         let needed =

@@ -53,6 +53,11 @@ impl<'a> Sizing<'a> {
         self.replicas_before_bounds(capacity).clamp(self.policy.min, self.policy.max)
     }
 
+    /// Returns the number of clients that `replicas` nodes hold, without the nodes for failure tolerance.
+    pub(super) fn capacity(&self, replicas: u32) -> f64 {
+        f64::from(replicas.saturating_sub(self.objective.node_failures)) * self.clients_per_node
+    }
+
     fn replicas_before_bounds(&self, capacity: f64) -> u32 {
         self.nodes(capacity).min(self.size_cap).saturating_add(self.objective.node_failures)
     }

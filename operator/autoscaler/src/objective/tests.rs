@@ -135,12 +135,16 @@ fn the_forecast_horizon_follows_the_measured_start_time() {
 
 #[test]
 fn a_stricter_objective_reduces_waiting() {
+    // More frequent bursts would count as noise, for which the room retains its nodes under any objective.
+    const PERIOD: u64 = 150 * 60;
     let bursts =
-        |second: u64| if second % 1_800 < 200 { 3_000 + 400 * (second / 1_800 % 4) as u32 } else { 3_000 };
+        |second: u64| if second % PERIOD < 200 { 3_000 + 800 * (second / PERIOD % 4) as u32 } else { 3_000 };
     let waiting_percent = |objective| {
         let mut room = Room::new(3_000, objective, 0);
-        room.run_for(24 * HOUR, bursts);
-        100.0 * room.waited as f64 / (0..24 * HOUR).map(|second| f64::from(bursts(second))).sum::<f64>()
+        room.run_for(8 * PERIOD, bursts);
+        room.waited = 0;
+        room.run_for(48 * HOUR, bursts);
+        100.0 * room.waited as f64 / (0..48 * HOUR).map(|second| f64::from(bursts(second))).sum::<f64>()
     };
     let (strict, lax) = (waiting_percent(0.1), waiting_percent(2.0));
     assert!(strict <= 0.1 && (0.2..=2.0).contains(&lax), "{strict}, {lax}");

@@ -101,6 +101,23 @@ fn a_load_that_becomes_constant_is_scaled_at_most_twice_a_day_after_a_day() {
 }
 
 #[test]
+fn a_level_load_with_up_to_ten_percent_of_noise_moves_a_client_at_most_once_in_five_hours() {
+    for_each_seed(|load| {
+        for (noise, period) in
+            [(0.04, MINUTE), (0.1, 10), (0.1, MINUTE), (0.1, 5 * MINUTE), (0.1, 15 * MINUTE)]
+        {
+            let mut load = Generator { noise, ..load.clone() };
+            load.fluctuate_every(period, DAY);
+            let reconnects = load.case.run().reconnects_per_client_hour;
+            assert!(
+                reconnects <= 0.2,
+                "{reconnects} reconnects per hour with noise of {noise} every {period} s"
+            );
+        }
+    });
+}
+
+#[test]
 fn an_outage_is_treated_the_same_however_many_came_before_it() {
     for_each_seed(|mut load| {
         load.mixed_events(HOUR);

@@ -56,11 +56,16 @@ impl Generator {
 
     /// Keeps the load around its level, with a new random value every five minutes.
     pub(crate) fn fluctuate(&mut self, duration: usize) {
-        for _ in 1..duration / (5 * MINUTE) {
+        self.fluctuate_every(5 * MINUTE, duration);
+    }
+
+    /// Keeps the load around its level, with a new random value after each `period`.
+    pub(crate) fn fluctuate_every(&mut self, period: usize, duration: usize) {
+        for _ in 1..duration / period {
             let factor = 1.0 + self.noise * self.rng.random_range(-1.0..=1.0);
-            self.case.stages.push((5 * MINUTE, (f64::from(self.level) * factor) as u32));
+            self.case.stages.push((period, (f64::from(self.level) * factor) as u32));
         }
-        self.rest(5 * MINUTE + duration % (5 * MINUTE));
+        self.rest(period + duration % period);
     }
 
     /// Cuts off clients for less than `scaleDownAfter`. Returns the time from the fall until all have returned.

@@ -53,6 +53,7 @@ pub(crate) struct Outcome {
     pub(crate) clients: Vec<u32>,
     pub(crate) waiting: Vec<u32>,
     ideal_replicas: Vec<u32>,
+    pub(crate) reconnects_per_client_hour: f64,
     /// The times at which a checkpoint was stored.
     pub(crate) checkpoints: Vec<usize>,
 }
@@ -99,7 +100,7 @@ impl Case {
         let mut operator = Operator::new(policy, self.keeps_checkpoints);
         let config = MetricsConfig { capacity: self.capacity, ..MetricsConfig::default() };
         let recorder = Recorder::new(config, Intervals { samples: DAY, rows: DAY });
-        let Ok(_) = simulate(&scenario, recorder, &mut operator);
+        let Ok(recording) = simulate(&scenario, recorder, &mut operator);
 
         let clients: Vec<u32> = demand.seconds.iter().map(|sample| sample.clients).collect();
         let waiting =
@@ -111,6 +112,7 @@ impl Case {
             clients,
             waiting,
             ideal_replicas,
+            reconnects_per_client_hour: recording.summary.reconnects_per_client_hour,
             checkpoints: operator.saved_at,
         }
     }

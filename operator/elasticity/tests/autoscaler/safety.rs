@@ -44,7 +44,9 @@ fn no_node_is_removed_within_the_stabilization_window_after_a_sudden_fall() {
         let start = if initial_clients == clients { HOUR } else { HOUR + fall };
         assert!(outcome.sizes(start..HOUR + fall + window).is_sorted(), "{case:?}");
         if remaining < clients / 2 {
-            assert!(outcome.replicas[HOUR + fall + window + 90] < outcome.replicas[HOUR], "{case:?}");
+            // The room may expect the load to revert for one forecast horizon, which is 100 s before the first node start.
+            let after = outcome.replicas[HOUR + fall + window + 90 + 100];
+            assert!(4 * after <= 3 * outcome.replicas[HOUR], "{after} nodes in {case:?}");
         }
     }
 }

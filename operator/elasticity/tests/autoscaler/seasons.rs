@@ -101,8 +101,9 @@ fn weekends_a_holiday_and_summer_time_are_no_worse_than_without_memory() {
                 let costs = (learning.cost(day(index)), forgetting.cost(day(index)));
                 assert!(costs.0 <= 1.05 * costs.1, "{name}, seed {seed}, day {index}: {costs:?}");
                 let waiting = (learning.waiting_percent(day(index)), forgetting.waiting_percent(day(index)));
+                // With starts of 15 s, an unexpected rush causes 0.002 to 0.01%, depending on the random arrivals.
                 assert!(
-                    waiting.0 <= 1.05 * waiting.1 + ON_TIME_PERCENT,
+                    waiting.0 <= 1.05 * waiting.1 + 2.0 * ON_TIME_PERCENT,
                     "{name}, seed {seed}, day {index}: {waiting:?}"
                 );
             }

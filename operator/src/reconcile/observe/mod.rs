@@ -37,7 +37,7 @@ mod zones;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api::{ChatRoom, Mode, ScalingDecision, Stateless, Store, names};
+use api::{ChatRoom, Mode, Stateless, Store, names};
 use k8s_openapi::{
     api::{
         core::v1::{ConfigMap, PersistentVolumeClaim, Pod},
@@ -56,6 +56,7 @@ use crate::{
     build::Objects,
     kubernetes::error::Error,
     nodes::{NodeView, log_archive},
+    reconcile::scaling_decisions::ScalingReport,
 };
 use claims::RoomClaims;
 use free_hosts::{FreeHosts, NodeList};
@@ -113,8 +114,8 @@ pub struct Observed {
     /// The HorizontalPodAutoscalers that target the room or its workload, as pairs of autoscaler name and
     /// target kind.
     pub autoscalers: Vec<(String, String)>,
-    /// The last decision of the built-in autoscaler, if this operator made one.
-    pub scaling_decision: Option<ScalingDecision>,
+    /// The report of the built-in autoscaler.
+    pub scaling: ScalingReport,
     /// Objects that do not belong to the room but have a name that it needs, each as `Kind namespace/name`.
     /// They block the room's reconciliation.
     pub conflicting_objects: Vec<String>,
@@ -291,7 +292,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         rollout_hold_reason: None,
         endpoints,
         autoscalers,
-        scaling_decision: None,
+        scaling: ScalingReport::default(),
         nodes,
         conflicting_objects,
         terminating,

@@ -96,7 +96,10 @@ pub fn status(
     let summary = summary(&readiness, stalled.as_ref(), result);
     let message = status_message(&readiness, stalled.as_ref());
     let rolled_out = rolled_out_condition(&readiness, stalled.as_ref(), chat_room.spec.paused);
-    let mut room_conditions = room_conditions(&readiness, stalled, chat_room.spec.replicas, view);
+    let mut room_conditions = room_conditions(&readiness, stalled);
+    let below_tolerance =
+        view.and_then(|view| below_tolerance_condition(chat_room.spec.replicas, &view.stateful));
+    room_conditions.extend(below_tolerance.or_else(|| cpu_growth_limited_condition(chat_room, observed)));
     room_conditions.push(rolled_out);
     room_conditions.extend(closed);
     room_conditions.extend(volumes::volume_deleted_condition(observed));
@@ -178,7 +181,7 @@ pub fn status(
         diverged_pods: view.map(|view| view.diverged_pods.clone()).unwrap_or_default(),
         spread_attempt: view.and_then(|view| view.host_spread.attempt.clone()),
     };
-    let scaling_decision = || observed.scaling_decision.clone().or_else(|| old?.autoscaling.clone());
+    let scaling_decision = || observed.scaling.decision.clone().or_else(|| old?.autoscaling.clone());
     ChatRoomStatus {
         observed_generation: generation,
         crd_revisions: old.map(|status| status.crd_revisions.clone()).unwrap_or_default(),
@@ -423,12 +426,7 @@ fn summary(readiness: &Readiness, stalled: Option<&ReasonAndMessage>, result: Re
     }
 }
 
-fn room_conditions(
-    readiness: &Readiness,
-    stalled: Option<ReasonAndMessage>,
-    spec_replicas: Option<i32>,
-    view: Option<&StatefulView<'_>>,
-) -> Vec<RoomCondition> {
+fn room_conditions(readiness: &Readiness, stalled: Option<ReasonAndMessage>) -> Vec<RoomCondition> {
     let room_condition = |type_, detail| RoomCondition { type_, status: ConditionStatus::True, detail };
     let status = if readiness.is_unknown { ConditionStatus::Unknown } else { readiness.ready.into() };
     let mut room_conditions =
@@ -440,7 +438,6 @@ fn room_conditions(
         }
         (None, None) => {}
     }
-    room_conditions.extend(view.and_then(|view| scaling_limited_condition(spec_replicas, &view.stateful)));
     room_conditions
 }
 
@@ -495,7 +492,26 @@ fn bootstrap_status(
     }
 }
 
-fn scaling_limited_condition(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<RoomCondition> {
+/// Returns the `ScalingLimited` condition if the autoscaler has stopped adding nodes because they did not help.
+fn cpu_growth_limited_condition(chat_room: &ChatRoom, observed: &Observed) -> Option<RoomCondition> {
+    chat_room.spec.autoscaling.as_ref()?;
+    let measurements = observed.scaling.cpu_growth_limit.as_ref()?;
+    Some(RoomCondition {
+        type_: condition_types::SCALING_LIMITED,
+        status: ConditionStatus::True,
+        detail: ReasonAndMessage::new(
+            condition_types::MORE_NODES_DO_NOT_HELP,
+            format!(
+                "the autoscaler adds no more nodes for CPU usage or delay, because {measurements}. Every node \
+                 processes every message: give the nodes more CPU in spec.node.resources and raise \
+                 spec.autoscaling.cpuPerNode, or reduce the rate of messages"
+            ),
+        ),
+    })
+}
+
+/// Returns the `ScalingLimited` condition if a stateful room runs more nodes than `spec.replicas` for its quorum.
+fn below_tolerance_condition(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<RoomCondition> {
     let voters = i32::from(stateful.voters());
     let spec_replicas = spec_replicas.filter(|&spec_replicas| spec_replicas < voters)?;
     let why = if voters == 1 {

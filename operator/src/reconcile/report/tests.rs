@@ -343,6 +343,26 @@ fn reasons(reported: &[Event]) -> Vec<&str> {
 }
 
 #[test]
+fn a_room_whose_nodes_do_not_lower_the_cpu_usage_reports_why_it_stops_growing() {
+    let mut model = started_room();
+    let autoscaling = serde_json::json!({"maxReplicas": 8, "cpuPerNode": "300m"});
+    model.edit(|spec| spec.autoscaling = Some(serde_json::from_value(autoscaling).unwrap()));
+    model.settle();
+    let before = model.status().clone();
+    model.observed.scaling.cpu_growth_limit = Some("growing from 1 to 2 nodes did not help".to_owned());
+    model.reconcile();
+    let limited =
+        condition_types::find(&model.status().conditions, condition_types::SCALING_LIMITED).unwrap();
+    assert!(limited.message.contains("because growing from 1 to 2 nodes did not help."), "{limited:?}");
+    let reported = room_events::for_status_change(Some(&before), model.status());
+    assert_eq!(reasons(&reported), [condition_types::MORE_NODES_DO_NOT_HELP]);
+
+    model.observed.scaling.cpu_growth_limit = None;
+    model.reconcile();
+    assert!(condition_types::find(&model.status().conditions, condition_types::SCALING_LIMITED).is_none());
+}
+
+#[test]
 fn condition_changes_publish_one_event() {
     let mut model = started_room();
     let before = model.status().clone();

@@ -51,8 +51,12 @@ impl ObservedChanges {
         if observation.replicas == self.replicas {
             return;
         }
-        let decision =
-            Decision { replicas: observation.replicas, reason: UNKNOWN_REASON.to_owned(), forecast: None };
+        let decision = Decision {
+            replicas: observation.replicas,
+            reason: UNKNOWN_REASON.to_owned(),
+            forecast: None,
+            cpu_growth_limit: None,
+        };
         // The observation already has the new replica count.
         self.pending.push_back(RecordedDecision {
             from: self.replicas,

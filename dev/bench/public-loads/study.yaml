@@ -1,4 +1,4 @@
-# The built-in autoscaler against 48 HPAs, on nine public load curves and with three node start times.
+# The built-in autoscaler against 88 HPAs, on nine public load curves and with three node start times.
 # Run it with `chatctl experiment simulate dev/bench/public-loads/study.yaml`.
 #
 # The curves are from the Numenta Anomaly Benchmark (https://github.com/numenta/NAB, commit ea702d7), which must be
@@ -80,15 +80,18 @@ spec:
     - name: built-in
       room:
         autoscaling: {maxReplicas: 200, objective: {waitingPercent: 0.1}}
+    # The settings that an expert would try. Each case is compared with the HPA that turns out to be best in that case.
     - name: HPA
       hpa:
         maxReplicas: 200
-        connectionsPerNode: [400, 500, 600, 700, 800, 850, 900]
-        scaleDownStabilization: [1m, 5m, 15m]
-        behavior: {scaleUp: {tolerance: [0.1]}, scaleDown: {tolerance: 0.1}}
-    - name: HPA
-      hpa:
-        maxReplicas: 200
-        connectionsPerNode: [400, 500, 600, 700, 800, 850, 900, 930, 960]
-        scaleDownStabilization: [1m, 5m, 15m]
+        connectionsPerNode: [300, 400, 500, 600, 700, 800, 850, 900, 950, 980]
+        scaleDownStabilization: [1m, 5m, 15m, 1h]
+        minReplicasPercentile: [0, 50]
         behavior: {scaleUp: {tolerance: [0.01]}, scaleDown: {tolerance: 0.01}}
+    # The default tolerance of Kubernetes.
+    - name: HPA
+      hpa:
+        maxReplicas: 200
+        connectionsPerNode: [600, 700, 800, 900]
+        scaleDownStabilization: [1m, 15m]
+        behavior: {scaleUp: {tolerance: [0.1]}, scaleDown: {tolerance: 0.1}}

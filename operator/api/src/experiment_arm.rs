@@ -55,6 +55,12 @@ pub struct Hpa {
     #[schemars(range(min = 1))]
     pub min_replicas: u32,
 
+    /// Raises `minReplicas` to this percentile of the number of nodes that the load needs over time, for example to its
+    /// median with 50. The same arm then has a fitting minimum for each load of a study.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 100))]
+    pub min_replicas_percentile: Option<u32>,
+
     /// Maximum number of nodes.
     #[schemars(range(min = 1))]
     pub max_replicas: u32,

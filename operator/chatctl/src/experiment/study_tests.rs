@@ -114,6 +114,56 @@ fn arms_are_compared_with_the_front_of_the_reference_in_each_case_and_over_all_c
 }
 
 #[test]
+fn the_headline_is_the_cost_beside_the_cheapest_reference_that_meets_the_objective() {
+    let overall = |arms: &str| {
+        let results = study([LOW, HIGH], arms, &["reference: fixed"]);
+        let keys =
+            ["geometricMeanCostRatioToCheapest", "casesMetByBoth", "casesMetOnlyByArm", "avoidableMisses"];
+        (columns(&results_json(&results)["overall"], &keys)[0].take(), results)
+    };
+    // The loads need 2 and 4 nodes. A case that one side misses is counted, and is not part of the mean.
+    let (row, results) =
+        overall("[{name: own, room: {replicas: 3}}, {name: fixed, room: {replicas: [1, 9, 2, 4]}}]");
+    assert_eq!(row, json!([1.5, 1, 0, 1]));
+    let keys = ["costRatioToCheapest", "referenceCheapestArm"];
+    let by_case = columns(&results_json(&results)["byCase"], &keys);
+    assert_eq!(
+        [&by_case[0], &by_case[5]],
+        [&json!([1.5, "fixed (replicas 2)"]), &json!([null, "fixed (replicas 4)"])]
+    );
+    let (row, _) = overall("[{name: own, room: {replicas: 4}}, {name: fixed, room: {replicas: [1, 2]}}]");
+    assert_eq!(row, json!([2.0, 1, 1, 0]));
+}
+
+#[test]
+fn an_arm_that_lost_messages_does_not_meet_the_objective() {
+    let mut results = study([LOW, HIGH], FIXED_ARMS, &["reference: fixed"]);
+    results.runs[1].violations.push("a message was lost".to_owned());
+    let by_case = columns(&results_json(&results)["byCase"], &["meetsObjective", "referenceCheapestArm"]);
+    assert_eq!(by_case[1], json!([false, "fixed (replicas 4)"]));
+}
+
+#[test]
+fn the_minimum_of_an_hpa_can_be_a_percentile_of_each_load() {
+    let stages = "[{duration: 4m, target: 450}, {duration: 0s, target: 50}, {duration: 3m, target: 50}]";
+    let arms = "[{name: HPA, hpa: {maxReplicas: 9, connectionsPerNode: 100, scaleDownStabilization: 0s, \
+                minReplicasPercentile: [0, 50]}}]";
+    let mut results = study([&format!("start: 450, stages: {stages}"), LOW], arms, &[]);
+    let final_sizes: Vec<_> =
+        results.runs.iter().map(|run| run.totals().next_back().unwrap().running).collect();
+    assert_eq!(final_sizes, [1, 5, 2, 2]);
+    results.runs.remove(0);
+    assert!(file(&results, "report.html").contains("minReplicas: 5"), "the recommendation has the number");
+}
+
+#[test]
+fn a_chart_of_several_arms_over_several_days_has_few_points() {
+    let load = "{start: 100, stages: [{duration: 1d, target: 300}, {duration: 1h, target: 100}]}";
+    let report = file(&results(load, FIXED_ARMS, &[]), "report.html");
+    assert!(report.contains("Serving nodes (mean)") && report.contains("intervals of 26m"));
+}
+
+#[test]
 fn an_incomplete_study_has_no_ratio_to_a_partial_reference_and_says_which_arms_lack_cases() {
     let mut results = study([LOW, HIGH], FIXED_ARMS, &["reference: fixed"]);
     results.runs.pop();

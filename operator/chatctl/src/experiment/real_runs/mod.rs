@@ -23,7 +23,8 @@ use crate::experiment::{
 
 /// Runs each arm (configuration under test) of the experiment in each case, the configured number of times.
 ///
-/// The results are saved after each run, and a failed run does not stop the others. Returns `true` if a signal interrupted the experiment.
+/// The results are saved after each run, and a failed run does not stop the others. Returns `true` if a signal
+/// interrupted the experiment.
 async fn run_all(
     experiment: &Experiment,
     environment: &impl Environment,
@@ -59,7 +60,7 @@ async fn run_all(
             let start_time = case.start_time_of(arm).unwrap_or(DEFAULT_START_TIME);
             let trial = Trial { experiment, case, arm, repeat, demand, start_time };
             let run = tokio::select! {
-                run = run::run(&trial, intervals, environment) => run,
+                run = run::run(&trial, intervals, environment, &mut results.notes) => run,
                 () = signals.next() => {
                     results.note_interruption();
                     if !results.runs.is_empty() {
@@ -79,9 +80,7 @@ async fn run_all(
                     }
                     results.failed.push(failed);
                     if let Err(error) = environment.clean_up().await {
-                        results.notes.push(format!(
-                            "Warning: the room of a failed run may still be running: {error:#}."
-                        ));
+                        results.notes.push(leftover_room_warning(&error));
                     }
                 }
             }
@@ -91,4 +90,11 @@ async fn run_all(
         }
     }
     Ok(false)
+}
+
+fn leftover_room_warning(error: &anyhow::Error) -> String {
+    format!(
+        "Warning: the room of a run could not be stopped, and may have slowed down later runs: {error:#}. In a cluster, \
+         delete the ChatExperiment to remove the room."
+    )
 }

@@ -25,10 +25,12 @@ const PROGRESS_INTERVAL_SECONDS: usize = 5;
 /// connects.
 const INITIAL_CONNECT_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Executes the run. Problems that leave its measurements valid are appended to `warnings`.
 pub(crate) async fn run(
     trial: &Trial<'_>,
     intervals: Intervals,
     environment: &impl Environment,
+    warnings: &mut Vec<String>,
 ) -> Result<Run> {
     let Trial { experiment, case, arm, repeat, demand, .. } = *trial;
     let mut room = environment.start_room(trial).await?;
@@ -89,9 +91,8 @@ pub(crate) async fn run(
         recorder.record_messages(messages_of_writer);
     }
     let node_exits = room.node_exits();
-    // The measurements are complete, so they remain valid.
     if let Err(error) = room.shut_down().await {
-        environment.report_progress(&format!("{}: cannot shut down the room: {error:#}", arm.name)).await;
+        warnings.push(super::leftover_room_warning(&error));
     }
     let mut recording = recorder.finish(reconnects);
     let start_seconds = Some(std::mem::take(&mut recording.scale_up_seconds));
@@ -110,7 +111,8 @@ async fn check_delivery(
     loop {
         match timeout(TICK_INTERVAL, &mut check).await {
             Ok(report) => return report,
-            Err(_) => room.observe().await?,
+            // The run is already measured. If the room is unreachable, the report counts the unread channels.
+            Err(_) => _ = room.observe().await,
         }
     }
 }

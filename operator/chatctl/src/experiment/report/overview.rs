@@ -8,6 +8,7 @@ use crate::experiment::{
 /// Format of a cost ratio. Ratios are close to 1, so they have one more decimal than "cost / ideal".
 pub(super) const RATIO: NumberFormat = NumberFormat { decimals: 3, unit: "" };
 const UNKNOWN: &str = "–";
+const RECONNECTS_HEADING: &str = "reconnects, arm and cheapest";
 
 /// A table of plain text with a title. The first row is the header.
 pub(super) struct TextTable {
@@ -19,20 +20,22 @@ pub(super) struct TextTable {
 pub(super) fn legend(comparison: &Comparison<'_>) -> String {
     let Comparison { reference, max_waiting_percent, .. } = comparison;
     let is_sweep = comparison.reference_arms().iter().any(|arm| arm != reference);
-    let ratio = if is_sweep {
+    let columns = if is_sweep {
         format!(
-            "The reference is the sweep {reference}. The ratio is an arm's cost divided by the cost on the sweep's Pareto \
-             front at the same waiting, or at the nearer end of the front."
+            "The reference is the sweep {reference}. \"cheapest\" is its cheapest arm that meets the objective in a case. \
+             The ratio is an arm's cost divided by the cost on the sweep's Pareto front at the same waiting, or at the \
+             nearer end of the front."
         )
     } else {
         format!(
-            "The reference is the arm {reference}. The ratio is an arm's cost divided by the reference's cost, \
-             regardless of their waiting."
+            "The reference is the arm {reference}. \"cheapest\" is that arm where it meets the objective. The ratio is an \
+             arm's cost divided by the reference's cost, regardless of their waiting."
         )
     };
     format!(
-        "{ratio} The objective is at most {max_waiting_percent}% waiting. A miss is avoidable if an arm of the reference \
-         met the objective. All values are computed from the medians of the repeats."
+        "{columns} The objective is at most {max_waiting_percent}% waiting. A miss is avoidable if an arm of the \
+         reference met the objective. Over all cases, \"cost / cheapest\" and the reconnects cover only the cases in \
+         which both sides met it. All values are computed from the medians of the repeats."
     )
 }
 
@@ -48,7 +51,7 @@ pub(super) fn overall_tables(comparison: &Comparison<'_>, arms: &[&Overall<'_>])
         "in case",
         "highest cost / ideal",
         "in case",
-        "highest ratio",
+        "highest cost / cheapest",
         "in case",
     ])];
     for arm in arms {
@@ -66,8 +69,8 @@ pub(super) fn overall_tables(comparison: &Comparison<'_>, arms: &[&Overall<'_>])
                 arm.highest_cost_multiple.and_then(|outcome| outcome.medians.cost_multiple),
             ),
             case_name(arm.highest_cost_multiple),
-            cell(RATIO, arm.highest_cost_ratio.and_then(|outcome| outcome.cost_ratio())),
-            case_name(arm.highest_cost_ratio),
+            cell(RATIO, arm.highest_ratio_to_cheapest.and_then(|outcome| outcome.ratio_to_cheapest())),
+            case_name(arm.highest_ratio_to_cheapest),
         ]);
     }
     vec![
@@ -77,10 +80,20 @@ pub(super) fn overall_tables(comparison: &Comparison<'_>, arms: &[&Overall<'_>])
 }
 
 /// Headings of [`overall_cells`].
-pub(super) const OVERALL_HEADINGS: [&str; 6] =
-    ["cases", "objective met", "avoidable misses", "mean waiting", "mean cost / ideal", "mean ratio"];
+pub(super) const OVERALL_HEADINGS: [&str; 9] = [
+    "cases",
+    "objective met",
+    "only by arm",
+    "only by reference",
+    "cost / cheapest",
+    RECONNECTS_HEADING,
+    "mean waiting",
+    "mean cost / ideal",
+    "mean ratio",
+];
 
-pub(super) fn overall_cells(comparison: &Comparison<'_>, arm: &Overall<'_>) -> [String; 6] {
+pub(super) fn overall_cells(comparison: &Comparison<'_>, arm: &Overall<'_>) -> [String; 9] {
+    let both = arm.against_cheapest;
     let is_complete = arm.cases == comparison.case_count;
     [
         if is_complete {
@@ -89,7 +102,13 @@ pub(super) fn overall_cells(comparison: &Comparison<'_>, arm: &Overall<'_>) -> [
             format!("only {} of {}", arm.cases, comparison.case_count)
         },
         arm.cases_within_objective.to_string(),
+        arm.exclusive_successes.to_string(),
         arm.avoidable_misses.to_string(),
+        cell(RATIO, both.map(|both| both.cost_ratio)),
+        reconnects_cell(
+            both.and_then(|both| both.reconnects),
+            both.and_then(|both| both.cheapest_reconnects),
+        ),
         WAITING.format.value(arm.mean_waiting),
         cell(RATIO, arm.mean_cost_multiple),
         cell(RATIO, arm.mean_cost_ratio),
@@ -125,21 +144,20 @@ fn outcome_rows<'a>(
         WAITING.heading,
         "objective",
         COST_MULTIPLE.heading,
-        "reference / ideal",
+        "cost / cheapest",
+        RECONNECTS_HEADING,
         "ratio",
-        "reconnects, arm and reference",
-        "cheapest reference within objective",
+        "cheapest",
     ])];
     for (name, outcome) in outcomes {
         let Outcome { medians, reference, meets_objective, .. } = *outcome;
-        let at_same_waiting = reference.map(|reference| reference.at_same_waiting);
         let objective = match (meets_objective, outcome.is_avoidable_miss()) {
             (true, _) => "met",
             (false, true) => "missed, avoidable",
             (false, false) => "missed",
         };
         let cheapest = reference.map(|reference| match reference.cheapest_within_objective {
-            Some(cheapest) => cell(COST_MULTIPLE.format, cheapest.cost_multiple),
+            Some(cheapest) => cheapest.name.to_owned(),
             None => format!("none; at best {}", WAITING.format.value(reference.least_waiting)),
         });
         rows.push(vec![
@@ -147,17 +165,20 @@ fn outcome_rows<'a>(
             WAITING.format.value(medians.waiting),
             objective.to_owned(),
             cell(COST_MULTIPLE.format, medians.cost_multiple),
-            cell(COST_MULTIPLE.format, at_same_waiting.and_then(|point| point.cost_multiple)),
-            cell(RATIO, outcome.cost_ratio()),
-            format!(
-                "{}, {}",
-                cell(RECONNECTS.format, medians.reconnects),
-                cell(RECONNECTS.format, at_same_waiting.and_then(|point| point.reconnects))
+            cell(RATIO, outcome.ratio_to_cheapest()),
+            reconnects_cell(
+                medians.reconnects,
+                outcome.cheapest_reference().and_then(|arm| arm.medians.reconnects),
             ),
+            cell(RATIO, outcome.cost_ratio()),
             cheapest.unwrap_or_else(|| UNKNOWN.to_owned()),
         ]);
     }
     rows
+}
+
+fn reconnects_cell(of_arm: Option<f64>, of_cheapest: Option<f64>) -> String {
+    format!("{}, {}", cell(RECONNECTS.format, of_arm), cell(RECONNECTS.format, of_cheapest))
 }
 
 fn header<'a>(headings: impl IntoIterator<Item = &'a str>) -> Vec<String> {

@@ -182,7 +182,7 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
 }
 
 fn overall_comparison(before: &Comparison<'_>, after: &Comparison<'_>) -> String {
-    let row = |name: &str, time: &str, cells: [String; 6]| -> Vec<String> {
+    let row = |name: &str, time: &str, cells: [String; overview::OVERALL_HEADINGS.len()]| -> Vec<String> {
         [name.to_owned(), time.to_owned()].into_iter().chain(cells).collect()
     };
     let mut rows = vec![row("arm", "", overview::OVERALL_HEADINGS.map(str::to_owned))];

@@ -1,7 +1,8 @@
 //! Compares the arms with the reference in each case, and with each other over all cases.
 //!
 //! The reference is an arm or a sweep. Cost alone would favour an arm that lets clients wait, so an arm's cost is
-//! compared with the cost on the reference's Pareto front at the same waiting.
+//! compared in two ways: with the cheapest arm of the reference that meets the objective, and with the reference's
+//! Pareto front at the same waiting.
 
 use std::collections::BTreeSet;
 
@@ -51,17 +52,23 @@ pub(crate) struct Outcome<'a> {
     pub(crate) medians: Medians,
     pub(crate) meets_objective: bool,
     /// The reference's results in the same case. `None` if an arm of the reference failed or did not run there.
-    pub(crate) reference: Option<ReferenceOutcome>,
+    pub(crate) reference: Option<ReferenceOutcome<'a>>,
 }
 
 /// The results of the reference in the case of an [`Outcome`].
 #[derive(Clone, Copy)]
-pub(crate) struct ReferenceOutcome {
+pub(crate) struct ReferenceOutcome<'a> {
     /// The point of the Pareto front that the outcome is compared with.
     pub(crate) at_same_waiting: Medians,
     /// The cheapest arm that meets the objective, if there is one.
-    pub(crate) cheapest_within_objective: Option<Medians>,
+    pub(crate) cheapest_within_objective: Option<ReferenceArm<'a>>,
     pub(crate) least_waiting: f64,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct ReferenceArm<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) medians: Medians,
 }
 
 /// The results of one arm over all cases.
@@ -73,6 +80,10 @@ pub(crate) struct Overall<'a> {
     pub(crate) cases_within_objective: usize,
     /// Number of cases in which the arm missed the objective, and an arm of the reference met it.
     pub(crate) avoidable_misses: usize,
+    /// Number of cases in which the arm met the objective, and no arm of the reference did.
+    pub(crate) exclusive_successes: usize,
+    /// `None` if the arm and the reference met the objective together in no case, or if a case lacks the reference.
+    pub(crate) against_cheapest: Option<AgainstCheapest>,
     pub(crate) mean_waiting: f64,
     /// Geometric mean of "cost / ideal". `None` if it is unknown in any case.
     pub(crate) mean_cost_multiple: Option<f64>,
@@ -81,9 +92,52 @@ pub(crate) struct Overall<'a> {
     pub(crate) highest_waiting: Outcome<'a>,
     pub(crate) highest_cost_multiple: Option<Outcome<'a>>,
     pub(crate) highest_cost_ratio: Option<Outcome<'a>>,
+    pub(crate) highest_ratio_to_cheapest: Option<Outcome<'a>>,
+}
+
+/// An arm beside the cheapest arm of the reference that meets the objective, over the cases in which both meet it.
+#[derive(Clone, Copy)]
+pub(crate) struct AgainstCheapest {
+    pub(crate) cases: usize,
+    /// Geometric mean of [`Outcome::ratio_to_cheapest`].
+    pub(crate) cost_ratio: f64,
+    /// Mean reconnects of the arm, per client and hour.
+    pub(crate) reconnects: Option<f64>,
+    pub(crate) cheapest_reconnects: Option<f64>,
+}
+
+impl AgainstCheapest {
+    fn of(outcomes: &[Outcome<'_>]) -> Option<Self> {
+        if outcomes.iter().any(|outcome| outcome.reference.is_none()) {
+            return None;
+        }
+        let (compared, ratios): (Vec<&Outcome<'_>>, Vec<f64>) =
+            outcomes.iter().filter_map(|outcome| Some((outcome, outcome.ratio_to_cheapest()?))).unzip();
+        let mean = |value: fn(&Outcome<'_>) -> Option<f64>| {
+            let sum: Option<f64> = compared.iter().map(|outcome| value(outcome)).sum();
+            Some(sum? / compared.len() as f64)
+        };
+        Some(Self {
+            cases: compared.len(),
+            cost_ratio: geometric_mean(&ratios)?,
+            reconnects: mean(|outcome| outcome.medians.reconnects),
+            cheapest_reconnects: mean(|outcome| outcome.cheapest_reference()?.medians.reconnects),
+        })
+    }
 }
 
 impl<'a> Outcome<'a> {
+    /// Returns the cheapest arm of the reference that meets the objective in this case.
+    pub(crate) fn cheapest_reference(&self) -> Option<ReferenceArm<'a>> {
+        self.reference?.cheapest_within_objective
+    }
+
+    /// Returns the arm's cost divided by the cost of [`Self::cheapest_reference`], or `None` unless both meet the objective.
+    pub(crate) fn ratio_to_cheapest(&self) -> Option<f64> {
+        let cheapest_cost = self.cheapest_reference()?.medians.cost;
+        (self.meets_objective && cheapest_cost > 0.0).then(|| self.medians.cost / cheapest_cost)
+    }
+
     /// Returns the arm's cost divided by the reference's cost at the same waiting.
     pub(crate) fn cost_ratio(&self) -> Option<f64> {
         let reference_cost = self.reference?.at_same_waiting.cost;
@@ -91,8 +145,11 @@ impl<'a> Outcome<'a> {
     }
 
     pub(crate) fn is_avoidable_miss(&self) -> bool {
-        !self.meets_objective
-            && self.reference.is_some_and(|reference| reference.cheapest_within_objective.is_some())
+        !self.meets_objective && self.cheapest_reference().is_some()
+    }
+
+    fn is_exclusive_success(&self) -> bool {
+        self.meets_objective && self.reference.is_some() && self.cheapest_reference().is_none()
     }
 
     pub(crate) fn case_name(&self) -> Option<&'a str> {
@@ -169,12 +226,15 @@ impl<'a> Overall<'a> {
             cases: own.len(),
             cases_within_objective: own.iter().filter(|outcome| outcome.meets_objective).count(),
             avoidable_misses: own.iter().filter(|outcome| outcome.is_avoidable_miss()).count(),
+            exclusive_successes: own.iter().filter(|outcome| outcome.is_exclusive_success()).count(),
+            against_cheapest: AgainstCheapest::of(&own),
             mean_waiting: own.iter().map(|outcome| outcome.medians.waiting).sum::<f64>() / own.len() as f64,
             mean_cost_multiple: mean(|outcome| outcome.medians.cost_multiple),
             mean_cost_ratio: mean(Outcome::cost_ratio),
             highest_waiting,
             highest_cost_multiple: highest(|outcome| outcome.medians.cost_multiple),
             highest_cost_ratio: highest(Outcome::cost_ratio),
+            highest_ratio_to_cheapest: highest(Outcome::ratio_to_cheapest),
         })
     }
 }
@@ -194,12 +254,19 @@ fn outcomes_in<'a>(case: &CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> 
     let reference_arm_count = results.experiment.arms.iter().filter(|arm| is_reference(arm)).count();
     // The front of only some of the reference's arms would make the other arms look better than they are.
     let is_reference_complete = reference_points.clone().count() == reference_arm_count;
+    let meets_objective =
+        |point: &Point<'_>| point.waiting <= max_waiting_percent && point.missed_objective.is_none();
+    let cheapest_within_objective = reference_points
+        .clone()
+        .filter(|point| meets_objective(point))
+        .min_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)))
+        .map(|point| ReferenceArm { name: &point.runs.arm.name, medians: medians(point) });
     let front: Vec<Medians> = pareto::non_dominated(reference_points).into_iter().map(medians).collect();
     let reference_outcome = |waiting: f64| {
         Some(ReferenceOutcome {
             least_waiting: front.last().filter(|_| is_reference_complete)?.waiting,
             at_same_waiting: interpolate(&front, waiting),
-            cheapest_within_objective: front.iter().find(|arm| arm.waiting <= max_waiting_percent).copied(),
+            cheapest_within_objective,
         })
     };
     let outcome = |point: &Point<'a>| Outcome {
@@ -207,7 +274,7 @@ fn outcomes_in<'a>(case: &CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> 
         arm: &point.runs.arm.name,
         group: point.group,
         medians: medians(point),
-        meets_objective: point.waiting <= max_waiting_percent,
+        meets_objective: meets_objective(point),
         reference: reference_outcome(point.waiting),
     };
     points.iter().map(outcome).collect()

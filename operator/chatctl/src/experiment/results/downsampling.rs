@@ -13,6 +13,8 @@ use crate::experiment::spec::{Experiment, case::Case};
 const MAX_SAMPLES_PER_RUN: usize = 1_000;
 const TOTAL_SAMPLE_BUDGET: usize = 40_000;
 const MIN_SAMPLES_PER_RUN: usize = 20;
+/// The minimum for a run of a study that no chart shows.
+const MIN_SAMPLES_PER_UNCHARTED_RUN: usize = 2;
 /// Maximum number of scaling decisions stored per run in `results.json`.
 const MAX_DECISIONS_PER_RUN: usize = 1_000;
 const TOTAL_DECISION_BUDGET: usize = 20_000;
@@ -20,6 +22,8 @@ const MIN_DECISIONS_PER_RUN: usize = 10;
 /// Maximum number of scaling decisions that all runs together record for `decisions.csv`. It bounds the file
 /// size and the memory use if autoscalers scale every few seconds for days.
 const MAX_CSV_DECISIONS: usize = 2_000_000;
+/// The same limit for a study. It applies once to the runs that have charts, and once to all other runs.
+const MAX_STUDY_CSV_DECISIONS: usize = 50_000;
 /// Maximum number of rows in `samples.csv` at one row per second (about 23 days). Longer experiments are
 /// downsampled to `DOWNSAMPLED_ROWS` rows.
 const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
@@ -38,7 +42,7 @@ pub(crate) struct SampleBudget {
 impl SampleBudget {
     /// Creates the budget of an experiment that has `runs_in(case)` runs in each case.
     pub(crate) fn new(experiment: &Experiment, runs_in: impl Fn(&Case) -> usize) -> Self {
-        let Experiment { cases, arms, .. } = experiment;
+        let cases = &experiment.cases;
         let seconds: usize = cases.iter().map(|case| case.load.seconds() as usize * runs_in(case)).sum();
         Self {
             run_count: cases.iter().map(runs_in).sum(),
@@ -47,7 +51,7 @@ impl SampleBudget {
             } else {
                 seconds.div_ceil(DOWNSAMPLED_ROWS)
             },
-            max_charted_runs: cases.len() * arms.len().min(MAX_OVERLAID_ARMS),
+            max_charted_runs: max_charted_runs(experiment),
         }
     }
 
@@ -71,6 +75,10 @@ impl SampleBudget {
     }
 }
 
+fn max_charted_runs(experiment: &Experiment) -> usize {
+    experiment.cases.len() * experiment.arms.len().min(MAX_OVERLAID_ARMS)
+}
+
 fn samples_per_run(run_count: usize) -> usize {
     (TOTAL_SAMPLE_BUDGET / run_count).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN)
 }
@@ -82,12 +90,14 @@ pub(crate) fn max_stored_decisions(experiment: &Experiment) -> usize {
 
 /// Returns how many scaling decisions of each run are recorded for `decisions.csv`.
 pub(crate) fn max_csv_decisions(experiment: &Experiment) -> usize {
-    MAX_CSV_DECISIONS / experiment.spec.run_count()
+    let per_run = MAX_CSV_DECISIONS / experiment.spec.run_count();
+    let is_study = experiment.cases.iter().any(|case| case.label.is_some());
+    if is_study { MAX_STUDY_CSV_DECISIONS / max_charted_runs(experiment) } else { per_run }
 }
 
 impl Results {
-    /// Downsamples the runs of `case` that no chart shows, until each run fits the per-run sample limit of an
-    /// experiment with `run_count` runs.
+    /// Downsamples the runs of `case` that no chart shows, until each run has only its share of the samples and
+    /// decisions of a study with `run_count` runs.
     pub(crate) fn downsample_uncharted_runs(&mut self, case: &str, run_count: usize) {
         let Some(case_results) = self.of_case(case) else { return };
         let front = ParetoFront::of(&case_results);
@@ -95,9 +105,14 @@ impl Results {
         let charted: Vec<(String, u32)> = first_runs.map(|run| (run.arm.clone(), run.repeat)).collect();
         for run in self.runs.iter_mut().filter(|run| run.case.as_deref() == Some(case)) {
             let is_charted = charted.iter().any(|(arm, repeat)| *arm == run.arm && *repeat == run.repeat);
-            while !is_charted && run.samples.len() > samples_per_run(run_count) {
+            if is_charted {
+                continue;
+            }
+            let max_samples = (TOTAL_SAMPLE_BUDGET / run_count).max(MIN_SAMPLES_PER_UNCHARTED_RUN);
+            while run.samples.len() > max_samples {
                 run.halve_samples();
             }
+            run.truncate_decisions(MAX_STUDY_CSV_DECISIONS / run_count);
         }
     }
 
@@ -138,11 +153,16 @@ impl Run {
         }
     }
 
+    fn truncate_decisions(&mut self, count: usize) {
+        self.decisions.truncate(count);
+        self.csv_only_decisions.truncate(count - self.decisions.len());
+        self.csv_only_decisions.shrink_to_fit();
+    }
+
     fn halve_longest_list(&mut self) -> bool {
         let decision_count = self.decisions.len() + self.csv_only_decisions.len();
         if decision_count > self.samples.len().max(self.csv_rows.len()) {
-            self.decisions.truncate(decision_count / 2);
-            self.csv_only_decisions.truncate(decision_count / 2 - self.decisions.len());
+            self.truncate_decisions(decision_count / 2);
         } else if self.csv_rows.len() > self.samples.len() {
             if self.csv_row_stats.is_empty() {
                 self.csv_row_stats = stats_of_single_samples(self.csv_rows.iter());

@@ -140,6 +140,9 @@ pub(crate) struct Run {
     pub(crate) seed: Option<u64>,
     /// Maximum number of clients that one chat node accepted.
     pub(crate) capacity: u32,
+    /// The minimum size that `hpa.minReplicasPercentile` gave for the run's load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) min_replicas: Option<u32>,
     /// Software versions and host load during the run. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) conditions: Option<RunConditions>,
@@ -338,6 +341,7 @@ impl Run {
             repeat: trial.repeat,
             seed: Some(trial.seed()),
             capacity: trial.arm.capacity,
+            min_replicas: trial.min_nodes_for_load(),
             conditions: None,
             guarantees: None,
             node_exits: Vec::new(),

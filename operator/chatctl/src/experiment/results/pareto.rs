@@ -36,7 +36,7 @@ pub(crate) struct Point<'a> {
     /// completed.
     pub(crate) has_failed: bool,
     /// Describes an objective other than the waiting time that the arm has missed.
-    missed_objective: Option<String>,
+    pub(super) missed_objective: Option<String>,
     /// Parsed configuration of the experiment arm, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }
@@ -141,7 +141,7 @@ impl Point<'_> {
         let (destination, value) = match &arm.scaler {
             Scaler::Hpa(hpa) => (
                 "your HorizontalPodAutoscaler, where NAME is the name of the room",
-                hpa.spec(arm.min_nodes, arm.max_nodes),
+                hpa.spec(self.runs.all[0].min_replicas.unwrap_or(arm.min_nodes), arm.max_nodes),
             ),
             Scaler::Program(policy) => ("an arm of an experiment", json!({"policy": policy})),
             _ => {

@@ -78,7 +78,10 @@ fn violation_warning(results: &Results) -> Option<String> {
 fn node_exit_warning(results: &Results) -> Option<String> {
     let (run, exit) = results.runs.iter().find_map(|run| Some((run, run.node_exits.first()?)))?;
     let count: usize = results.runs.iter().map(|run| run.node_exits.len()).sum();
-    Some(format!("Chat nodes exited {count} time(s) unexpectedly. {}, {exit}", in_run(run)))
+    Some(format!(
+        "Chat nodes exited {count} time(s) unexpectedly, which distorts the results. Fix the cause, and run again. {}, {exit}",
+        in_run(run)
+    ))
 }
 
 fn unacknowledged_warning(results: &Results) -> Option<String> {

@@ -111,12 +111,25 @@ impl Trial<'_> {
         }
     }
 
+    /// Returns the minimum number of chat nodes that `hpa.minReplicasPercentile` sets for this load, or `None` if the arm
+    /// does not have that field.
+    pub(crate) fn min_nodes_for_load(&self) -> Option<u32> {
+        let Self { case, arm, .. } = self;
+        let Scaler::Hpa(hpa) = &arm.scaler else { return None };
+        let clients = case.load.curve.percentile(hpa.min_percentile?);
+        Some(clients.div_ceil(arm.capacity).clamp(arm.min_nodes, arm.max_nodes))
+    }
+
+    fn min_nodes(&self) -> u32 {
+        self.min_nodes_for_load().unwrap_or(self.arm.min_nodes)
+    }
+
     /// Returns the number of chat nodes that the room starts with. A user-defined policy may still raise this
     /// number.
     pub(crate) fn initial_replicas(&self) -> u32 {
         let Self { experiment, case, arm, demand, .. } = self;
         if experiment.initial_state() == InitialState::Cold {
-            return arm.min_nodes;
+            return self.min_nodes();
         }
         let clients = demand.initial_clients;
         let chosen = match &arm.scaler {
@@ -135,7 +148,7 @@ impl Trial<'_> {
             Scaler::Hindsight { lead } => self.hindsight(*lead).replicas(Duration::ZERO),
             Scaler::Fixed | Scaler::Program(_) => 0,
         };
-        chosen.max(clients.div_ceil(arm.capacity)).clamp(arm.min_nodes, arm.max_nodes)
+        chosen.max(clients.div_ceil(arm.capacity)).clamp(self.min_nodes(), arm.max_nodes)
     }
 
     /// Creates the autoscaler for this run, and returns it together with the initial number of chat nodes.
@@ -169,7 +182,7 @@ impl Trial<'_> {
                 calendar: case.load.calendar,
             })),
             Scaler::Hpa(hpa) => hpa
-                .emulator_settings(arm.min_nodes, arm.max_nodes)
+                .emulator_settings(self.min_nodes(), arm.max_nodes)
                 .map(Hpa::new)
                 .map_or(Scaling::None, Scaling::Hpa),
             Scaler::Program(policy) => Scaling::Program(PolicyProcess::start(policy, self)?),

@@ -15,6 +15,8 @@ const MAX_PERIOD_SECONDS: u32 = 1_800;
 #[derive(Clone, Debug)]
 pub(crate) struct Hpa {
     pub(crate) target: Target,
+    /// Percentile of the needed nodes to which the minimum size is raised.
+    pub(crate) min_percentile: Option<u32>,
     metric: Metric,
     behavior: Option<Behavior>,
     /// The scaling behavior as JSON, for the `behavior` field of a real HorizontalPodAutoscaler.
@@ -44,6 +46,12 @@ impl Hpa {
             (Some(HpaMetricType::Pods), _) => Metric::Pods,
             (Some(HpaMetricType::External) | None, _) => Metric::External,
         };
+        let min_percentile = spec.min_replicas_percentile;
+        ensure!(min_percentile <= Some(100), "hpa.minReplicasPercentile must be from 0 to 100");
+        ensure!(
+            min_percentile.is_none() || spec.cpu_percent.is_none(),
+            "hpa.minReplicasPercentile only applies to connectionsPerNode: use minReplicas with cpuPercent"
+        );
         let window = parse_duration(&spec.scale_down_stabilization.0, "hpa.scaleDownStabilization")?;
         ensure!(window <= MAX_WINDOW, "hpa.scaleDownStabilization must be at most 1h");
         let mut behavior = Behavior::default();
@@ -52,7 +60,7 @@ impl Hpa {
                 spec.behavior.is_none() && window == behavior.down.stabilization,
                 "hpa.withoutBehavior cannot be combined with behavior or scaleDownStabilization: remove either withoutBehavior or those fields"
             );
-            return Ok(Self { target, metric, behavior: None, behavior_json: None });
+            return Ok(Self { target, min_percentile, metric, behavior: None, behavior_json: None });
         }
         let behavior_window = spec
             .behavior
@@ -73,7 +81,13 @@ impl Hpa {
         }
         behavior_json["scaleDown"]["stabilizationWindowSeconds"] =
             behavior.down.stabilization.as_secs().into();
-        Ok(Self { target, metric, behavior: Some(behavior), behavior_json: Some(behavior_json) })
+        Ok(Self {
+            target,
+            min_percentile,
+            metric,
+            behavior: Some(behavior),
+            behavior_json: Some(behavior_json),
+        })
     }
 
     /// Returns the settings for the HPA emulator, or `None` for a CPU target, which is not emulated.

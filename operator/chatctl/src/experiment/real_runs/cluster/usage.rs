@@ -14,6 +14,8 @@ use tokio::time::timeout;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for a request before the run starts.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Minimum time between two successful requests. metrics-server updates its values every 15 s by default.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which the previous rates stand in for a failed request. It is twice the default resolution of metrics-server.
 const MAX_RATE_AGE: Duration = Duration::from_secs(30);
 
@@ -51,7 +53,8 @@ impl UsageMeter {
     /// Returns the usage since the previous call. Returns `None` if the metrics API has no metrics for the chat nodes
     /// or for the store.
     pub(super) async fn measure(&mut self) -> Option<RoomUsage> {
-        if let Some(rates) = self.fetch_rates().await {
+        let is_due = self.latest.is_none_or(|(_, read_at)| read_at.elapsed() >= POLL_INTERVAL);
+        if is_due && let Some(rates) = self.fetch_rates().await {
             self.latest = Some((rates, Instant::now()));
         }
         let seconds = std::mem::replace(&mut self.measured_at, Instant::now()).elapsed().as_secs_f64();

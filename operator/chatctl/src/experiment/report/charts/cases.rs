@@ -40,6 +40,22 @@ struct Quantity {
     guide: (f64, String),
 }
 
+/// Returns the chart of each arm's cost relative to the cheapest arm of the reference that meets the objective, or `None`
+/// if no arm meets the objective in a case in which the reference does.
+pub(super) fn ratios_to_cheapest(comparison: &Comparison<'_>) -> Option<Figure> {
+    let value = |outcome: &Outcome<'_>| outcome.ratio_to_cheapest();
+    let ratios = charted_values(comparison, value)?;
+    let quantity = Quantity {
+        description: "Cost relative to the cheapest reference, where both meet the objective",
+        value,
+        format: RATIO,
+        axis: fitted_axis("Cost", "ratio to the cheapest reference", bounds(ratios.into_iter().chain([1.0]))),
+        floor: 0.0,
+        guide: (1.0, format!("cheapest within the objective: {}", comparison.reference)),
+    };
+    Some(dot_plot(comparison, quantity))
+}
+
 /// Returns the chart of each arm's cost relative to the reference, or `None` if the reference has no results.
 pub(super) fn cost_ratios(comparison: &Comparison<'_>) -> Option<Figure> {
     let value = |outcome: &Outcome<'_>| outcome.cost_ratio();

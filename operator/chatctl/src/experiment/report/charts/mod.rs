@@ -62,8 +62,11 @@ impl Chart {
 
 /// Renders the charts that compare the best arms of a study in all of its cases.
 pub(crate) fn render_overview(comparison: &Comparison<'_>) -> Result<Vec<Chart>> {
-    let figures =
-        [("cases-cost", cases::cost_ratios(comparison)), ("cases-waiting", cases::waiting(comparison))];
+    let figures = [
+        ("cases-cheapest", cases::ratios_to_cheapest(comparison)),
+        ("cases-cost", cases::cost_ratios(comparison)),
+        ("cases-waiting", cases::waiting(comparison)),
+    ];
     figures.into_iter().filter_map(|(name, figure)| Some(Chart::render(name, &figure?))).collect()
 }
 

@@ -1,7 +1,8 @@
 //! Charts of nodes, clients and latency over time, for one run or for several arms together.
 //!
 //! If samples were merged, a chart shows either the mean with a band from the minimum to the maximum, or the
-//! maximum. No peak is lost either way.
+//! maximum. No peak is lost either way. The exception is a chart of several arms over more than a day, which shows only
+//! means. The chart of each arm has its peaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,10 @@ const HEIGHT: f64 = 240.0;
 const OVERLAY_HEIGHT: f64 = 320.0;
 /// Maximum number of data points in a stacked chart. Any more would be too dense to read.
 const MAX_STACKED_POINTS: usize = 5_000;
+/// Longest run for which a chart of several arms shows each step. In longer runs, the steps of the arms cover each other.
+const MAX_STEPPED_OVERLAY_SECS: f64 = 24.0 * 3_600.0;
+/// Maximum number of points on an arm's line in a chart of longer runs.
+const MAX_SMOOTHED_POINTS: usize = 60;
 /// Number of markers on each line of a chart that overlays arms.
 const MARKERS_PER_LINE: usize = 8;
 
@@ -157,6 +162,29 @@ impl<'a> Series<'a> {
         let merged_span =
             first.map(|stats| Span::from_secs((stats.to_seconds - stats.from_seconds).round() as u64));
         Self { run, intervals: run.interval_stats(), merged_span }
+    }
+
+    /// Returns the series with its intervals merged into at most [`MAX_SMOOTHED_POINTS`] longer intervals.
+    fn smoothed(run: &'a Run) -> Self {
+        let stored = run.interval_stats();
+        let merge = |chunk: &[IntervalStats]| {
+            let mut merged = chunk[0];
+            chunk[1..].iter().for_each(|next| merged.merge(next));
+            merged
+        };
+        let chunk_len = stored.len().div_ceil(MAX_SMOOTHED_POINTS).max(1);
+        let intervals: Vec<IntervalStats> = stored.chunks(chunk_len).map(merge).collect();
+        let minutes =
+            intervals.first().map(|first| ((first.to_seconds - first.from_seconds) / 60.0).round() as u64);
+        Self { run, intervals, merged_span: minutes.map(|minutes| Span::from_secs(60 * minutes)) }
+    }
+
+    /// Returns a point in the middle of each interval.
+    fn midpoints(&self, value: impl Fn(&IntervalStats) -> f64) -> Vec<Point> {
+        self.intervals
+            .iter()
+            .map(|stats| (stats.from_seconds.midpoint(stats.to_seconds), value(stats)))
+            .collect()
     }
 
     /// Returns the parts of the series in which latencies were measured. Between them, no message was due.
@@ -330,6 +358,11 @@ pub(super) fn latency_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) 
 /// marker of each run.
 pub(super) fn nodes_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) -> Figure {
     let first = Series::of(runs[0]);
+    // Older results have only the worst second of each interval, and no means.
+    let has_means = runs.iter().flat_map(|run| &run.samples).all(|sample| sample.interval.is_some());
+    if has_means && first.max(|stats| stats.to_seconds) > MAX_STEPPED_OVERLAY_SECS {
+        return mean_nodes_overlay(runs, markers, scale);
+    }
     let needed = |stats: &IntervalStats| first.needed_nodes(stats);
     let mut layers = Vec::new();
     let mut max_nodes = 0.0;
@@ -345,6 +378,28 @@ pub(super) fn nodes_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) ->
     }
     let y_axis = Axis::from_zero(&first.max_label("Running nodes"), max_nodes);
     let figure = first.figure(scale, "Running nodes of the arms".to_owned(), y_axis, layers);
+    Figure { height: OVERLAY_HEIGHT, ..figure }
+}
+
+/// Returns the chart of the mean serving nodes of several arms, for runs of several days.
+fn mean_nodes_overlay(runs: &[&Run], markers: &[Marker], scale: &Scale) -> Figure {
+    let first = Series::smoothed(runs[0]);
+    let mut layers = Vec::new();
+    let mut max_nodes = 0.0;
+    if runs.iter().all(|run| run.capacity == runs[0].capacity) {
+        let demand = |stats: &IntervalStats| stats.clients.mean / f64::from(runs[0].capacity.max(1));
+        let area = area_between(first.midpoints(|_| 0.0), first.midpoints(demand), LIGHT_GREY);
+        layers.push(area.labelled("demand, in nodes"));
+        max_nodes = first.max(demand);
+    }
+    for (index, run) in runs.iter().enumerate() {
+        let series = Series::smoothed(run);
+        max_nodes = series.max(|stats| stats.serving.mean).max(max_nodes);
+        layers
+            .push(arm_line(series.midpoints(|stats| stats.serving.mean), index, markers).labelled(&run.arm));
+    }
+    let y_axis = Axis::from_zero("Serving nodes (mean)", max_nodes);
+    let figure = first.figure(scale, "Serving nodes of the arms".to_owned(), y_axis, layers);
     Figure { height: OVERLAY_HEIGHT, ..figure }
 }
 

@@ -22,6 +22,8 @@ const STATISTICS_FILE: &str = "statistics.csv";
 const BY_CASE_FILE: &str = "by-case.csv";
 const OVERALL_FILE: &str = "overall.csv";
 const CHARTS_DIRECTORY: &str = "charts";
+/// Maximum number of runs for which `results.json` is indented. Indentation doubles its size.
+const MAX_RUNS_IN_INDENTED_JSON: usize = 200;
 const INFALLIBLE_WRITE: &str = "writing to a String cannot fail";
 
 pub(crate) fn create_directory(directory: &Path) -> Result<()> {
@@ -101,7 +103,11 @@ pub(crate) fn render_files(results: &Results) -> Result<Vec<File>> {
 fn render_files_and_charts(results: &Results) -> Result<(Vec<File>, Vec<Chart>)> {
     let tables = TidyTables::new(results);
     let TidyTables { statistics, by_case, overall, .. } = &tables;
-    let json = serde_json::to_string_pretty(&ResultsFile { results, statistics, by_case, overall })? + "\n";
+    let contents = ResultsFile { results, statistics, by_case, overall };
+    let is_indented = results.runs.len() <= MAX_RUNS_IN_INDENTED_JSON;
+    let json =
+        if is_indented { serde_json::to_string_pretty(&contents) } else { serde_json::to_string(&contents) }?
+            + "\n";
     let report = html::render(results, decisions::incomplete_csv_warning(results).as_deref())?;
     let mut files = vec![
         (results::FILE, json),

@@ -194,7 +194,7 @@ fn by_case(comparison: &Comparison<'_>, parameters: &Parameters) -> Table {
     for outcome in &comparison.outcomes {
         let Outcome { case, arm, group, medians, meets_objective, reference } = *outcome;
         let at_same_waiting = reference.map(|reference| reference.at_same_waiting);
-        let cheapest = reference.and_then(|reference| reference.cheapest_within_objective);
+        let cheapest = outcome.cheapest_reference();
         let values = cells([
             ("waitingPercent", json!(medians.waiting)),
             ("nodeMinutes", json!(medians.cost)),
@@ -208,7 +208,14 @@ fn by_case(comparison: &Comparison<'_>, parameters: &Parameters) -> Table {
             ("referenceReconnectsPerClientHour", json!(at_same_waiting.and_then(|point| point.reconnects))),
             ("referenceMeetsObjective", json!(reference.map(|_| cheapest.is_some()))),
             ("referenceLeastWaitingPercent", json!(reference.map(|reference| reference.least_waiting))),
-            ("referenceCheapestCostMultiple", json!(cheapest.and_then(|arm| arm.cost_multiple))),
+            ("referenceCheapestCostMultiple", json!(cheapest.and_then(|arm| arm.medians.cost_multiple))),
+            ("referenceCheapestArm", json!(cheapest.map(|arm| arm.name))),
+            ("referenceCheapestWaitingPercent", json!(cheapest.map(|arm| arm.medians.waiting))),
+            (
+                "referenceCheapestReconnectsPerClientHour",
+                json!(cheapest.and_then(|arm| arm.medians.reconnects)),
+            ),
+            ("costRatioToCheapest", json!(outcome.ratio_to_cheapest())),
         ]);
         table.push([case_cells(case), arm_cells(parameters, arm, group), values].concat());
     }
@@ -219,6 +226,7 @@ fn overall(comparison: &Comparison<'_>, parameters: &Parameters) -> Table {
     let case_name = |outcome: Option<Outcome<'_>>| json!(outcome.and_then(|outcome| outcome.case_name()));
     let mut table = Table::default();
     for arm in &comparison.overall {
+        let both = arm.against_cheapest;
         let values = cells([
             ("cases", json!(arm.cases)),
             ("casesWithinObjective", json!(arm.cases_within_objective)),
@@ -235,6 +243,19 @@ fn overall(comparison: &Comparison<'_>, parameters: &Parameters) -> Table {
             ("worstCostMultipleCase", case_name(arm.highest_cost_multiple)),
             ("worstCostRatio", json!(arm.highest_cost_ratio.and_then(|outcome| outcome.cost_ratio()))),
             ("worstCostRatioCase", case_name(arm.highest_cost_ratio)),
+            ("casesMetOnlyByArm", json!(arm.exclusive_successes)),
+            ("casesMetByBoth", json!(both.map(|both| both.cases))),
+            ("geometricMeanCostRatioToCheapest", json!(both.map(|both| both.cost_ratio))),
+            ("meanReconnectsPerClientHour", json!(both.and_then(|both| both.reconnects))),
+            (
+                "referenceCheapestMeanReconnectsPerClientHour",
+                json!(both.and_then(|both| both.cheapest_reconnects)),
+            ),
+            (
+                "worstCostRatioToCheapest",
+                json!(arm.highest_ratio_to_cheapest.and_then(|outcome| outcome.ratio_to_cheapest())),
+            ),
+            ("worstCostRatioToCheapestCase", case_name(arm.highest_ratio_to_cheapest)),
         ]);
         table.push([arm_cells(parameters, arm.arm, arm.group), values].concat());
     }

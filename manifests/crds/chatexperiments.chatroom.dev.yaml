@@ -206,6 +206,13 @@ spec:
                           description: Minimum number of nodes.
                           minimum: 1.0
                           type: integer
+                        minReplicasPercentile:
+                          description: |-
+                            Raises `minReplicas` to this percentile of the number of nodes that the load needs over time, for example to its
+                            median with 50. The same arm then has a fitting minimum for each load of a study.
+                          maximum: 100.0
+                          minimum: 0.0
+                          type: integer
                         scaleDownStabilization:
                           description: |-
                             Stabilization window for scaling down, such as 5m; at most 1h. Corresponds to
@@ -968,7 +975,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  rafaf2524:
+                  r83648758:
                     default: true
                     description: Always true.
                     type: boolean

@@ -1,4 +1,4 @@
-# The built-in autoscaler against 88 HPAs, on nine public load curves and with three node start times.
+# The built-in autoscaler against 100 HPAs, on nine public load curves and with three node start times.
 # Run it with `chatctl experiment simulate dev/bench/public-loads/study.yaml`.
 #
 # The curves are from the Numenta Anomaly Benchmark (https://github.com/numenta/NAB, commit ea702d7), which must be
@@ -84,14 +84,21 @@ spec:
     - name: HPA
       hpa:
         maxReplicas: 200
-        connectionsPerNode: [300, 400, 500, 600, 700, 800, 850, 900, 950, 980]
+        connectionsPerNode: [300, 350, 400, 450, 500, 550, 600, 650, 700, 750, 800, 850, 900, 930, 960, 980]
         scaleDownStabilization: [1m, 5m, 15m, 1h]
-        minReplicasPercentile: [0, 50]
+        behavior: {scaleUp: {tolerance: [0.01]}, scaleDown: {tolerance: 0.01}}
+    # At least as many nodes as the load needs in the median.
+    - name: HPA
+      hpa:
+        maxReplicas: 200
+        connectionsPerNode: [300, 400, 500, 600, 700, 800, 900, 960]
+        scaleDownStabilization: [1m, 5m, 15m, 1h]
+        minReplicasPercentile: [50]
         behavior: {scaleUp: {tolerance: [0.01]}, scaleDown: {tolerance: 0.01}}
     # The default tolerance of Kubernetes.
     - name: HPA
       hpa:
         maxReplicas: 200
         connectionsPerNode: [600, 700, 800, 900]
-        scaleDownStabilization: [1m, 15m]
+        scaleDownStabilization: [5m]
         behavior: {scaleUp: {tolerance: [0.1]}, scaleDown: {tolerance: 0.1}}

@@ -11,23 +11,28 @@ use crate::Observation;
 /// Time from the last change in the number of serving nodes until their CPU usage is judged. Clients are rebalanced
 /// within this time.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
-/// Time for which the load must stay higher before more nodes are tried again. Otherwise, each burst would add nodes.
+/// Time for which the CPU usage or the deliveries must stay higher before more nodes are tried again. Otherwise, each burst
+/// of messages would add nodes.
 const RETRY_DELAY: Duration = Duration::from_mins(2);
+/// Time after the last overload for which comparisons and verdicts remain valid. It spans the pauses between bursts.
+const OVERLOAD_MEMORY: Duration = Duration::from_mins(15);
+/// Time after the last overload for which a verdict is reported. It keeps the report stable while the CPU usage hovers
+/// around its target.
+const REPORT_PERIOD: Duration = Duration::from_secs(60);
 /// Time constant of the exponential moving average of the usage.
 const SMOOTHING_TIME: Duration = Duration::from_secs(5);
 /// Factor by which the number of nodes or the load must grow for the change to stand out from measurement noise.
 const SIGNIFICANT_GROWTH: f64 = 1.25;
-/// Added nodes have helped if the CPU usage per node fell by at least this fraction of the fall that perfectly
-/// divisible work would show.
+/// Minimum drop in the CPU usage per node for added nodes to have helped, as a fraction of the drop under linear scaling.
 const MIN_RELIEF_FRACTION: f64 = 0.25;
 
-/// Whether a room may add nodes to lower its CPU usage or its processing delay.
+/// How far a room may grow to lower its CPU usage or its processing delay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CpuGrowth {
-    Allowed,
-    /// The effect of the last added nodes is not known yet.
-    Settling,
-    /// The last added nodes did not help. The text has the measurements.
+    Unlimited,
+    /// The room may have up to this many nodes, and there is no problem to report.
+    UpTo(u32),
+    /// The room is overloaded, but the last added nodes did not help. The text has the measurements.
     Futile(String),
 }
 
@@ -46,49 +51,114 @@ pub(crate) struct CpuRelief {
     /// The moving average of the usage, and the time of its last update.
     average: Option<(Usage, Duration)>,
     nodes_changed_at: Duration,
+    overloaded_at: Option<Duration>,
     /// The usage before the added nodes began to serve.
     baseline: Usage,
-    /// The usage with the added nodes, if they did not help.
-    unrelieved: Option<Usage>,
-    /// Last time at which the load was not significantly above `unrelieved`.
-    unrelieved_at: Duration,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum State {
+    /// The room has not been overloaded recently, so added nodes are not judged.
+    #[default]
+    Idle,
+    /// The room may grow until it has enough added nodes for a verdict.
+    Growing,
+    /// More nodes did not help, but the load has risen since. The room tries the smallest step that allows a verdict.
+    Retrying,
+    Futile {
+        /// The usage with the added nodes.
+        after: Usage,
+        /// Last time at which the load was not significantly higher than in the measurements.
+        load_unchanged_at: Duration,
+    },
 }
 
 impl CpuRelief {
-    pub(crate) fn observe(&mut self, observation: &Observation, now: Duration) -> CpuGrowth {
-        let Some(current) = Usage::of(observation) else { return CpuGrowth::Allowed };
-        let average = self.update_average(current, now);
-
-        let has_added_nodes = current.nodes > self.baseline.nodes && self.baseline.millicores_per_node > 0.0;
-        // A higher load may consist of work that more nodes do divide.
-        let has_load_grown = match self.unrelieved {
-            None => average.has_grown_since(self.baseline),
-            Some(unrelieved) => {
-                if !average.has_grown_since(unrelieved) {
-                    self.unrelieved_at = now;
-                }
-                now > self.unrelieved_at + RETRY_DELAY
+    /// `is_overloaded` says whether the CPU usage or the processing delay of the serving nodes is too high.
+    pub(crate) fn observe(
+        &mut self,
+        observation: &Observation,
+        is_overloaded: bool,
+        now: Duration,
+    ) -> CpuGrowth {
+        if let Some(current) = Usage::of(observation) {
+            let average = self.update_average(current, now);
+            if is_overloaded {
+                self.overloaded_at = Some(now);
             }
-        };
-        if !has_added_nodes || has_load_grown {
-            return self.restart_from(current.max(average));
+            if let Some(state) = self.next_comparison(average, now) {
+                self.state = state;
+                self.baseline = current.max(average);
+            } else if self.is_ready_for_verdict(average, now) {
+                self.judge(current, average, now);
+            }
         }
-        if let Some(unrelieved) = self.unrelieved {
-            return self.futile(unrelieved);
+        self.allowed_growth(now)
+    }
+
+    /// Returns the state in which a new comparison starts from the current usage, or `None` to keep the baseline.
+    fn next_comparison(&mut self, average: Usage, now: Duration) -> Option<State> {
+        if !self.was_overloaded_within(OVERLOAD_MEMORY, now) || average.millicores_per_node == 0.0 {
+            return Some(State::Idle);
         }
-        // The baseline is retained, so that small steps add up.
-        if f64::from(current.nodes) < SIGNIFICANT_GROWTH * f64::from(self.baseline.nodes) {
-            return CpuGrowth::Allowed;
+        let has_added_nodes = average.nodes > self.baseline.nodes;
+        match &mut self.state {
+            State::Idle => Some(State::Growing),
+            // While small steps add up, the baseline is retained.
+            State::Growing | State::Retrying => {
+                (!has_added_nodes || average.has_grown_since(self.baseline)).then_some(self.state)
+            }
+            State::Futile { after, load_unchanged_at } => {
+                let measured = after.max(self.baseline);
+                if !average.has_grown_since(measured) {
+                    *load_unchanged_at = now;
+                }
+                let has_more_clients = average.connections > SIGNIFICANT_GROWTH * measured.connections;
+                (has_more_clients || now > *load_unchanged_at + RETRY_DELAY).then_some(State::Retrying)
+            }
         }
-        if now < self.nodes_changed_at + SETTLING_TIME {
-            return CpuGrowth::Settling;
-        }
+    }
+
+    fn was_overloaded_within(&self, period: Duration, now: Duration) -> bool {
+        self.overloaded_at.is_some_and(|at| now < at + period)
+    }
+
+    /// Returns the smallest number of nodes whose effect can be told from noise.
+    fn nodes_for_verdict(&self) -> u32 {
+        (SIGNIFICANT_GROWTH * f64::from(self.baseline.nodes)).ceil() as u32
+    }
+
+    fn is_ready_for_verdict(&self, average: Usage, now: Duration) -> bool {
+        matches!(self.state, State::Growing | State::Retrying)
+            && average.nodes >= self.nodes_for_verdict()
+            && now >= self.nodes_changed_at + SETTLING_TIME
+    }
+
+    fn judge(&mut self, current: Usage, average: Usage, now: Duration) {
         if average.is_relieved_since(self.baseline) {
-            return self.restart_from(current.max(average));
+            self.state = State::Growing;
+            self.baseline = current.max(average);
+        } else {
+            self.state = State::Futile { after: average, load_unchanged_at: now };
         }
-        self.unrelieved = Some(average);
-        self.unrelieved_at = now;
-        self.futile(average)
+    }
+
+    fn allowed_growth(&self, now: Duration) -> CpuGrowth {
+        let (before, serving) = (self.baseline, self.average.map_or(0, |(average, _)| average.nodes));
+        match self.state {
+            State::Idle => CpuGrowth::Unlimited,
+            State::Growing if serving < self.nodes_for_verdict() => CpuGrowth::Unlimited,
+            State::Growing | State::Retrying => CpuGrowth::UpTo(self.nodes_for_verdict()),
+            State::Futile { after, .. } if !self.was_overloaded_within(REPORT_PERIOD, now) => {
+                CpuGrowth::UpTo(after.nodes)
+            }
+            State::Futile { after, .. } => CpuGrowth::Futile(format!(
+                "growing from {} to {} nodes did not lower the CPU usage per node enough for the load ({:.0}m before, \
+                 {:.0}m after)",
+                before.nodes, after.nodes, before.millicores_per_node, after.millicores_per_node
+            )),
+        }
     }
 
     fn update_average(&mut self, current: Usage, now: Duration) -> Usage {
@@ -102,20 +172,6 @@ impl CpuRelief {
         let average = current.combine(previous, |current, previous| previous + weight * (current - previous));
         self.average = Some((average, now));
         average
-    }
-
-    fn restart_from(&mut self, baseline: Usage) -> CpuGrowth {
-        self.baseline = baseline;
-        self.unrelieved = None;
-        CpuGrowth::Allowed
-    }
-
-    fn futile(&self, after: Usage) -> CpuGrowth {
-        let before = self.baseline;
-        CpuGrowth::Futile(format!(
-            "growing from {} to {} nodes did not lower the CPU usage per node ({:.0}m before, {:.0}m after)",
-            before.nodes, after.nodes, before.millicores_per_node, after.millicores_per_node
-        ))
     }
 }
 
@@ -160,10 +216,16 @@ impl Usage {
 
     /// Returns whether the nodes that were added since `earlier` have lowered the CPU usage per node.
     ///
-    /// The earlier usage is scaled by the growth of the load. Throttled nodes that stay at their CPU limit have therefore
-    /// been relieved if the room now delivers more.
+    /// The earlier usage is scaled by the change of the load. Throttled nodes that stay at their CPU limit have therefore
+    /// been relieved if the room now delivers more, and the end of a burst of messages is not credited to the added nodes.
     fn is_relieved_since(self, earlier: Self) -> bool {
-        let without_added_nodes = earlier.millicores_per_node * self.load_growth_since(earlier).max(1.0);
+        let has_burst_ended = SIGNIFICANT_GROWTH * self.deliveries < earlier.deliveries;
+        let load_ratio = if has_burst_ended {
+            self.deliveries / earlier.deliveries
+        } else {
+            self.load_growth_since(earlier).max(1.0)
+        };
+        let without_added_nodes = earlier.millicores_per_node * load_ratio;
         let if_divisible = without_added_nodes * f64::from(earlier.nodes) / f64::from(self.nodes);
         without_added_nodes - self.millicores_per_node
             >= MIN_RELIEF_FRACTION * (without_added_nodes - if_divisible)

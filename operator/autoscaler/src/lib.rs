@@ -81,7 +81,7 @@ pub struct Decision {
     pub forecast: Option<Forecast>,
     /// Explains why the room does not grow although its CPU usage or its processing delay is too high. `None` unless
     /// more nodes have proven not to help.
-    pub cpu_growth_limit: Option<String>,
+    pub scale_up_blocked_reason: Option<String>,
 }
 
 /// The demand forecast of a scaling decision, and the headroom that was added to it. Amounts are in clients.
@@ -102,8 +102,6 @@ pub struct Forecast {
 pub struct Autoscaler {
     by_targets: TargetScaler,
     by_objective: Option<Box<ObjectiveScaler>>,
-    /// Whether the target scaler has required more nodes than the objective in the last decision.
-    is_above_objective: bool,
 }
 
 impl Autoscaler {
@@ -149,14 +147,11 @@ impl Autoscaler {
         let by_targets = self.by_targets.decide(policy, observation, now);
         // Without load targets, the target scaler only reacts to processing delay. It must also remove the nodes that
         // it added, at its own pace, or the remaining nodes would be overloaded again immediately.
-        let targets_apply = has_targets
-            || self.is_above_objective
-            || self.by_targets.recently_needed_more_than_min(policy, now);
-        self.is_above_objective = targets_apply && by_targets.replicas > by_objective.replicas;
-        if self.is_above_objective {
+        let targets_apply = has_targets || self.by_targets.recently_needed_more_than_min(policy, now);
+        if targets_apply && by_targets.replicas > by_objective.replicas {
             return by_targets;
         }
-        Decision { cpu_growth_limit: by_targets.cpu_growth_limit, ..by_objective }
+        Decision { scale_up_blocked_reason: by_targets.scale_up_blocked_reason, ..by_objective }
     }
 }
 

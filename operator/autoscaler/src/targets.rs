@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::{
-    Decision, Observation, Policy, Saturation, Targets,
+    Decision, Load, Observation, Policy, Saturation, Targets,
     cpu_relief::{CpuGrowth, CpuRelief},
     forecast::TrendForecaster,
     recommendation::{self, Recommendation},
@@ -27,9 +27,9 @@ const SCALE_DOWN_PERIOD: Duration = Duration::from_secs(60);
 /// Time after a scale-up during which a high processing delay does not trigger another scale-up. This lets
 /// the new nodes take over load first.
 const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
-/// Time for which a limit on growth is still reported after it last held the room back. It keeps the report stable while
-/// the CPU usage hovers around its target.
-const LIMIT_REPORT_PERIOD: Duration = Duration::from_secs(60);
+/// Time after the scale-down window in which the room removes the nodes that it added for delay. At the maximum
+/// scale-down rate, it is enough for 98% of the nodes.
+const RELEASE_PERIOD: Duration = Duration::from_mins(15);
 
 /// Per-room state of the target-tracking autoscaler, which scales the room to keep the load per node near a
 /// target.
@@ -38,8 +38,8 @@ pub(crate) struct TargetScaler {
     samples: Window<Sample>,
     forecast: TrendForecaster,
     cpu_relief: CpuRelief,
-    /// Last time at which `cpu_relief` kept the room from growing.
-    held_back_at: Option<Duration>,
+    /// Last time at which the room needed more than its minimum size.
+    above_min_at: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -52,10 +52,16 @@ impl TargetScaler {
     pub(crate) fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
         let Observation { replicas, nodes, is_healthy } = observation;
         let mut recommended = recommendation::recommend(policy, nodes);
-        let cpu_growth = self.cpu_relief.observe(observation, now);
-        let may_grow = cpu_growth == CpuGrowth::Allowed;
-        if !may_grow && hold_back_cpu_growth(policy, observation, &mut recommended) {
-            self.held_back_at = Some(now);
+        let excessive_delay = describe_excessive_delay(policy, observation);
+        let is_overloaded = excessive_delay.is_some() || exceeds_cpu_target(policy, observation);
+        let (max_for_cpu, scale_up_blocked_reason) =
+            match self.cpu_relief.observe(observation, is_overloaded, now) {
+                CpuGrowth::Unlimited => (u32::MAX, None),
+                CpuGrowth::UpTo(nodes) => (nodes.max(*replicas), None),
+                CpuGrowth::Futile(measurements) => (*replicas, Some(measurements)),
+            };
+        if recommended.replicas > max_for_cpu {
+            recommended = limit_cpu_target(policy, nodes, recommended, max_for_cpu);
         }
         // The number of waiting clients is unknown, so grow by 50% and estimate again once the new nodes
         // serve.
@@ -66,24 +72,16 @@ impl TargetScaler {
                 recommended.reason += "; the room is full and is rejecting clients";
             }
         }
-        if *is_healthy && let Some(reason) = describe_excessive_delay(policy, observation) {
-            if !may_grow {
-                self.held_back_at = Some(now);
-            }
-            self.adjust_for_delay(policy, *replicas, may_grow, reason, now, &mut recommended);
+        if *is_healthy && let Some(reason) = excessive_delay {
+            self.adjust_for_delay(*replicas, max_for_cpu.min(policy.max), reason, now, &mut recommended);
         }
         self.adjust_for_forecast(policy, now, &mut recommended);
         self.record(policy, Sample { replicas: *replicas, needed: recommended.replicas }, now);
-        let is_held_back = self.held_back_at.is_some_and(|at| now < at + LIMIT_REPORT_PERIOD);
-        let cpu_growth_limit = match cpu_growth {
-            CpuGrowth::Futile(measurements) if is_held_back => Some(measurements),
-            _ => None,
-        };
         let decision = |replicas, why: &str| Decision {
             replicas,
             reason: recommended.reason + why,
             forecast: None,
-            cpu_growth_limit,
+            scale_up_blocked_reason,
         };
         if *replicas < policy.min || *replicas > policy.max {
             let replicas = (*replicas).clamp(policy.min, policy.max);
@@ -123,19 +121,18 @@ impl TargetScaler {
         decision(*replicas, "")
     }
 
+    /// Returns whether the room may still have nodes that this scaler added.
     pub(crate) fn recently_needed_more_than_min(&self, policy: &Policy, now: Duration) -> bool {
-        self.samples.values_within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
+        self.above_min_at.is_some_and(|at| now <= at + policy.scale_down_window + RELEASE_PERIOD)
     }
 
-    /// Raises `recommended` to 25% above `replicas`, because the processing delay is too high.
+    /// Raises `recommended` to 25% above `replicas`, but to at most `max`, because the processing delay is too high.
     ///
-    /// Shortly after a scale-up, or unless `may_grow` is set, it recommends `replicas` instead. Does nothing if
-    /// `recommended` is already a scale-up.
+    /// Shortly after a scale-up, it recommends `replicas` instead. Does nothing if `recommended` is already a scale-up.
     fn adjust_for_delay(
         &self,
-        policy: &Policy,
         replicas: u32,
-        may_grow: bool,
+        max: u32,
         reason: String,
         now: Duration,
         recommended: &mut Recommendation,
@@ -145,8 +142,8 @@ impl TargetScaler {
         }
         let is_in_cooldown =
             self.samples.values_within(DELAY_SCALE_UP_COOLDOWN, now).any(|sample| sample.replicas < replicas);
-        let more = if may_grow && !is_in_cooldown { replicas.div_ceil(4) } else { 0 };
-        recommended.replicas = (replicas + more).min(policy.max);
+        let more = if is_in_cooldown { 0 } else { replicas.div_ceil(4) };
+        recommended.replicas = (replicas + more).min(max);
         recommended.reason = reason;
     }
 
@@ -169,6 +166,9 @@ impl TargetScaler {
         if self.samples.has_gap(now) {
             *self = Self::default();
         }
+        if sample.needed > policy.min {
+            self.above_min_at = Some(now);
+        }
         self.samples.push(
             sample,
             now,
@@ -177,26 +177,28 @@ impl TargetScaler {
     }
 }
 
-/// Keeps the CPU target from recommending more than the current replica count. Returns whether that changed
-/// `recommended`.
-fn hold_back_cpu_growth(
+/// Returns whether the CPU target requires more nodes than are serving.
+fn exceeds_cpu_target(policy: &Policy, observation: &Observation) -> bool {
+    let Some(target) = policy.targets.cpu else { return false };
+    let (nodes, _) = observation.count_nodes_and_connections();
+    let total: f64 = observation.accepting_nodes().map(|load| f64::from(load.cpu)).sum();
+    total * (1.0 + f64::from(policy.headroom_percent) / 100.0) > f64::from(target) * f64::from(nodes)
+}
+
+/// Lowers `recommended` to `max` nodes, unless a target other than the CPU usage requires more.
+fn limit_cpu_target(
     policy: &Policy,
-    observation: &Observation,
-    recommended: &mut Recommendation,
-) -> bool {
+    nodes: &[Option<Load>],
+    recommended: Recommendation,
+    max: u32,
+) -> Recommendation {
     let without_cpu_target = Policy { targets: Targets { cpu: None, ..policy.targets }, ..policy.clone() };
-    let for_other_targets = recommendation::recommend(&without_cpu_target, &observation.nodes);
-    let replicas = observation.replicas;
-    if recommended.replicas <= replicas.max(for_other_targets.replicas) {
-        return false;
+    let for_other_targets = recommendation::recommend(&without_cpu_target, nodes);
+    if for_other_targets.replicas >= max {
+        return for_other_targets;
     }
-    if for_other_targets.replicas > replicas {
-        *recommended = for_other_targets;
-    } else {
-        recommended.replicas = replicas.clamp(policy.min, policy.max);
-        recommended.exact = f64::from(replicas);
-    }
-    true
+    let reason = recommended.reason + "; limited until more nodes are known to lower the CPU usage";
+    Recommendation { replicas: max, reason, ..for_other_targets }
 }
 
 /// Returns a description of the processing delay if more than half of the nodes exceed the policy's maximum.

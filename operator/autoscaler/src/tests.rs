@@ -242,15 +242,74 @@ fn a_room_stops_growing_if_more_nodes_do_not_lower_the_cpu_usage() {
         }
         let decision = room.run_with_cpu(MINUTE, cost);
         assert!((initial + 1..=max).contains(&decision.replicas), "{decision:?}");
-        let limit = decision.cpu_growth_limit.expect("the limit is reported");
+        let limit = decision.scale_up_blocked_reason.expect("the limit is reported");
         assert!(
             limit.contains(&format!("to {} nodes did not lower the CPU usage", room.replicas)),
             "{limit}"
         );
 
         let calm = room.run_with_cpu(30 * MINUTE, CpuCost { per_node: 10, divisible: 20 });
-        assert_eq!((calm.replicas, calm.cpu_growth_limit), (1, None));
+        assert_eq!((calm.replicas, calm.scale_up_blocked_reason), (1, None));
     }
+}
+
+#[test]
+fn bursts_of_messages_and_a_slow_rise_add_only_a_few_nodes() {
+    let [policy, _] = cpu_bound_policies();
+    let with_messages = |room: &mut Room, seconds: u32, cpu: u32| {
+        for _ in 0..seconds {
+            let replicas = room.replicas;
+            let load = Load {
+                connections: 600 / replicas,
+                deliveries: 100 * cpu / replicas,
+                cpu,
+                ..Load::default()
+            };
+            room.observe(&Observation {
+                replicas,
+                nodes: vec![Some(load); replicas as usize],
+                is_healthy: true,
+            });
+        }
+    };
+    for (calm, burst, burst_seconds) in [(400, 520, 150), (290, 400, 10), (290, 400, 150)] {
+        let mut room = Room::new(policy.clone(), 1);
+        for _ in 0..20 {
+            with_messages(&mut room, 180, calm);
+            with_messages(&mut room, burst_seconds, burst);
+        }
+        assert!(room.replicas <= 3, "{} nodes for bursts from {calm}m to {burst}m", room.replicas);
+    }
+
+    let mut room = Room::new(policy, 1);
+    (300..900).for_each(|cpu| with_messages(&mut room, 10, cpu));
+    assert!(room.replicas <= 7, "{}", room.replicas);
+}
+
+#[test]
+fn nodes_that_were_added_to_an_idle_room_do_not_delay_its_growth() {
+    let [policy, _] = cpu_bound_policies();
+    let mut room = Room::new(policy, 2);
+    let idle = CpuCost { per_node: 10, divisible: 0 };
+    room.run_with_cpu(MINUTE, idle);
+    room.policy.min = 8;
+    assert_eq!(room.run_with_cpu(5 * MINUTE, idle).scale_up_blocked_reason, None);
+    assert!(room.run_with_cpu(Duration::from_secs(1), CpuCost { divisible: 3_000, ..idle }).replicas > 8);
+}
+
+#[test]
+fn a_rollout_does_not_end_the_limit_on_growth() {
+    let [policy, _] = cpu_bound_policies();
+    let mut room = Room::new(policy, 1);
+    let cost = CpuCost { per_node: 400, divisible: 0 };
+    let before = room.run_with_cpu(5 * MINUTE, cost);
+    let remaining = Load { connections: 600, deliveries: 60_000, cpu: 400, ..Load::default() };
+    for _ in 0..30 {
+        let decision =
+            room.observe(&Observation { replicas: 2, nodes: vec![Some(remaining), None], is_healthy: false });
+        assert!(decision.scale_up_blocked_reason.is_some());
+    }
+    assert_eq!(room.run_with_cpu(5 * MINUTE, cost), before);
 }
 
 #[test]
@@ -265,7 +324,7 @@ fn a_room_grows_while_more_nodes_lower_the_cpu_usage_or_raise_the_throughput() {
         for _ in 0..60 {
             let decision = room.run_with_cpu(MINUTE / 2, cost);
             assert!(
-                (9..=15).contains(&decision.replicas) && decision.cpu_growth_limit.is_none(),
+                (9..=15).contains(&decision.replicas) && decision.scale_up_blocked_reason.is_none(),
                 "{decision:?}"
             );
         }
@@ -277,11 +336,11 @@ fn a_limited_room_grows_again_for_a_higher_load_and_for_other_targets() {
     let [policy, _] = cpu_bound_policies();
     let mut room = Room::new(policy, 1);
     let cost = CpuCost { per_node: 330, divisible: 0 };
-    assert!(room.run_with_cpu(5 * MINUTE, cost).cpu_growth_limit.is_some());
+    assert!(room.run_with_cpu(5 * MINUTE, cost).scale_up_blocked_reason.is_some());
     room.policy.targets.connections = Some(200);
     assert_eq!(room.run_with_cpu(5 * MINUTE, cost).replicas, 3);
     let decision = room.run_with_cpu(10 * MINUTE, CpuCost { per_node: 50, divisible: 3_000 });
-    assert!(decision.replicas >= 12 && decision.cpu_growth_limit.is_none(), "{decision:?}");
+    assert!(decision.replicas >= 12 && decision.scale_up_blocked_reason.is_none(), "{decision:?}");
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub fn explained_decision(
     explain: impl FnOnce() -> String,
 ) -> Decision {
     let reason = if replicas == observation.replicas { String::new() } else { explain() };
-    Decision { replicas, reason, forecast: None, cpu_growth_limit: None }
+    Decision { replicas, reason, forecast: None, scale_up_blocked_reason: None }
 }
 
 /// Returns a decision that keeps the observed replica count.

@@ -141,9 +141,9 @@ async fn autoscale_room(
     let lead_time = state.autoscaler.schedule_lead_time(&policy, now);
     let policy = with_scheduled_minimum(policy, &room.spec, now_utc, lead_time);
     let decision = state.autoscaler.decide(&policy, &observation, now);
-    let ScalingReport { decision: last, cpu_growth_limit } = context.scaling_decisions.report(&key);
-    if decision.cpu_growth_limit != cpu_growth_limit {
-        context.scaling_decisions.set_cpu_growth_limit(key.clone(), decision.cpu_growth_limit);
+    let ScalingReport { decision: last, scale_up_blocked_reason } = context.scaling_decisions.report(&key);
+    if decision.scale_up_blocked_reason != scale_up_blocked_reason {
+        context.scaling_decisions.set_scale_up_blocked_reason(key.clone(), decision.scale_up_blocked_reason);
         context.caches.node_monitor.trigger_reconcile(object_ref(room));
     }
     state.save_checkpoint_if_due(context, room, now).await;

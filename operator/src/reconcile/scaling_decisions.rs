@@ -13,8 +13,8 @@ pub struct ScalingReport {
     /// The latest decision that changed the room's size, or `None` if there has been none since this operator became the
     /// leader.
     pub decision: Option<ScalingDecision>,
-    /// See [`autoscaler::Decision::cpu_growth_limit`].
-    pub cpu_growth_limit: Option<String>,
+    /// See [`autoscaler::Decision::scale_up_blocked_reason`].
+    pub scale_up_blocked_reason: Option<String>,
 }
 
 /// The report of each autoscaled room, keyed by `namespace/name`.
@@ -30,8 +30,8 @@ impl ScalingDecisions {
         self.lock().entry(room).or_default().decision = Some(decision);
     }
 
-    pub fn set_cpu_growth_limit(&self, room: String, limit: Option<String>) {
-        self.lock().entry(room).or_default().cpu_growth_limit = limit;
+    pub fn set_scale_up_blocked_reason(&self, room: String, limit: Option<String>) {
+        self.lock().entry(room).or_default().scale_up_blocked_reason = limit;
     }
 
     /// Drops the reports of the rooms that are not in `rooms`.

@@ -10,6 +10,8 @@ use crate::window::SlidingMax;
 
 /// Maximum duration of the fall, and of the recovery, of a dip.
 const MAX_DIP_PHASE: Duration = Duration::from_hours(1);
+/// Maximum fall of a dip, as a fraction of the peak before it. A deeper fall is an outage or the end of a crowd, not noise.
+const MAX_DIP_FRACTION: f64 = 0.55;
 /// Time for which a dip is remembered.
 pub(super) const DIP_MEMORY: Duration = Duration::from_hours(3);
 
@@ -34,7 +36,8 @@ impl DipTracker {
         let trough =
             self.troughs.push(Trough { negated_demand: -demand, preceding_peak }, now, MAX_DIP_PHASE);
         let lowest_demand = -trough.negated_demand;
-        let recovered = demand.min(trough.preceding_peak) - lowest_demand;
+        let is_noise = trough.preceding_peak - lowest_demand <= MAX_DIP_FRACTION * trough.preceding_peak;
+        let recovered = if is_noise { demand.min(trough.preceding_peak) - lowest_demand } else { 0.0 };
         self.relative_depths.push(recovered / trough.preceding_peak.max(1.0), now, DIP_MEMORY);
     }
 
@@ -63,6 +66,7 @@ mod tests {
         assert_eq!(depth_after(&[1_000.0, 800.0, 850.0]), 50.0);
         assert_eq!(depth_after(&[1_000.0, 900.0, 800.0]), 0.0);
         assert_eq!(depth_after(&[800.0, 1_000.0, 800.0]), 0.0, "a single burst");
+        assert_eq!(depth_after(&[1_000.0, 100.0, 1_000.0]), 0.0, "an outage");
     }
 
     #[test]

@@ -23,9 +23,10 @@ const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.0;
 /// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.
 const FULL_WEIGHT_RATIO: f64 = 0.5;
 
-/// While the load rises, the room has free capacity for the rise of this period, for each node that the demand fills.
-/// Otherwise, only the newest node has free connection slots, and the more nodes a room has, the more attempts a new
-/// client needs to reach that node.
+/// Seconds of load growth for which the room keeps free connection slots, per node in use.
+///
+/// Without them, only the newest node has free slots while the load rises. The more nodes a room has, the more attempts a
+/// new client needs to reach that node.
 const SPARE_CAPACITY_SECS_PER_NODE: f64 = 1.5;
 /// Maximum period of the rise for which a room has free capacity, however many nodes it has.
 const MAX_SPARE_CAPACITY_SECS: f64 = 60.0;

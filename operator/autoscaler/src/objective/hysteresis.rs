@@ -19,8 +19,8 @@ const DEADBAND_SIGMAS: f64 = 10.0;
 const RANDOM_DIP_SIGMAS: f64 = 5.0;
 /// Width of the deadband for noise, as a multiple of the deepest recent dip. The next dip may be deeper.
 const DEADBAND_DIP_MULTIPLE: f64 = 1.1;
-/// A forecast extrapolates the noise, so the deadband widens with the forecast horizon: by the depth of one more dip at
-/// this horizon and above.
+/// Forecast horizon at which the deadband is one dip depth wider, because a forecast extrapolates the noise. Shorter
+/// horizons widen the deadband proportionally.
 const FULL_AMPLIFICATION_HORIZON: Duration = Duration::from_mins(5);
 
 /// Returns the capacity that a room gets when it is scaled: the required capacity plus 1σ, so that the next

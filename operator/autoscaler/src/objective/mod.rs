@@ -138,7 +138,7 @@ impl ObjectiveScaler {
         } else {
             sizing.explain(&requirement, replicas)
         };
-        Decision { replicas, reason, forecast: Some(requirement.forecast), cpu_growth_limit: None }
+        Decision { replicas, reason, forecast: Some(requirement.forecast), scale_up_blocked_reason: None }
     }
 
     /// Returns how long before a known deadline a node must be requested.

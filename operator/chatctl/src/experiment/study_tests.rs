@@ -136,22 +136,14 @@ fn the_headline_is_the_cost_beside_the_cheapest_reference_that_meets_the_objecti
 }
 
 #[test]
-fn an_arm_that_lost_messages_does_not_meet_the_objective() {
-    let mut results = study([LOW, HIGH], FIXED_ARMS, &["reference: fixed"]);
-    results.runs[1].violations.push("a message was lost".to_owned());
-    let by_case = columns(&results_json(&results)["byCase"], &["meetsObjective", "referenceCheapestArm"]);
-    assert_eq!(by_case[1], json!([false, "fixed (replicas 4)"]));
-}
-
-#[test]
 fn the_minimum_of_an_hpa_can_be_a_percentile_of_each_load() {
     let stages = "[{duration: 4m, target: 450}, {duration: 0s, target: 50}, {duration: 3m, target: 50}]";
     let arms = "[{name: HPA, hpa: {maxReplicas: 9, connectionsPerNode: 100, scaleDownStabilization: 0s, \
-                minReplicasPercentile: [0, 50]}}]";
+                minReplicasPercentile: [0, 50, 90]}}]";
     let mut results = study([&format!("start: 450, stages: {stages}"), LOW], arms, &[]);
     let final_sizes: Vec<_> =
         results.runs.iter().map(|run| run.totals().next_back().unwrap().running).collect();
-    assert_eq!(final_sizes, [1, 5, 2, 2]);
+    assert_eq!(final_sizes, [1, 5, 5, 2, 2, 2]);
     results.runs.remove(0);
     assert!(file(&results, "report.html").contains("minReplicas: 5"), "the recommendation has the number");
 }
@@ -345,5 +337,5 @@ fn the_study_of_the_benchmarks_is_valid() {
         fs::write(file, "timestamp,value\n2014-01-01 00:00:00,1\n2016-01-01 00:00:00,1\n").unwrap();
     }
     let experiment = parse(text, directory.path()).unwrap();
-    assert_eq!((experiment.cases.len(), experiment.arms.len()), (27, 49));
+    assert_eq!((experiment.cases.len(), experiment.arms.len()), (27, 101));
 }

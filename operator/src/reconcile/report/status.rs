@@ -494,8 +494,12 @@ fn bootstrap_status(
 
 /// Returns the `ScalingLimited` condition if the autoscaler has stopped adding nodes because they did not help.
 fn cpu_growth_limited_condition(chat_room: &ChatRoom, observed: &Observed) -> Option<RoomCondition> {
-    chat_room.spec.autoscaling.as_ref()?;
-    let measurements = observed.scaling.cpu_growth_limit.as_ref()?;
+    let remedy = if chat_room.spec.autoscaling.as_ref()?.cpu_per_node.is_some() {
+        "give the nodes more CPU in spec.node.resources and raise spec.autoscaling.cpuPerNode"
+    } else {
+        "give the nodes more CPU in spec.node.resources"
+    };
+    let measurements = observed.scaling.scale_up_blocked_reason.as_ref()?;
     Some(RoomCondition {
         type_: condition_types::SCALING_LIMITED,
         status: ConditionStatus::True,
@@ -503,8 +507,7 @@ fn cpu_growth_limited_condition(chat_room: &ChatRoom, observed: &Observed) -> Op
             condition_types::MORE_NODES_DO_NOT_HELP,
             format!(
                 "the autoscaler adds no more nodes for CPU usage or delay, because {measurements}. Every node \
-                 processes every message: give the nodes more CPU in spec.node.resources and raise \
-                 spec.autoscaling.cpuPerNode, or reduce the rate of messages"
+                 processes every message: {remedy}, or reduce the rate of messages"
             ),
         ),
     })

@@ -349,7 +349,8 @@ fn a_room_whose_nodes_do_not_lower_the_cpu_usage_reports_why_it_stops_growing() 
     model.edit(|spec| spec.autoscaling = Some(serde_json::from_value(autoscaling).unwrap()));
     model.settle();
     let before = model.status().clone();
-    model.observed.scaling.cpu_growth_limit = Some("growing from 1 to 2 nodes did not help".to_owned());
+    model.observed.scaling.scale_up_blocked_reason =
+        Some("growing from 1 to 2 nodes did not help".to_owned());
     model.reconcile();
     let limited =
         condition_types::find(&model.status().conditions, condition_types::SCALING_LIMITED).unwrap();
@@ -357,7 +358,7 @@ fn a_room_whose_nodes_do_not_lower_the_cpu_usage_reports_why_it_stops_growing() 
     let reported = room_events::for_status_change(Some(&before), model.status());
     assert_eq!(reasons(&reported), [condition_types::MORE_NODES_DO_NOT_HELP]);
 
-    model.observed.scaling.cpu_growth_limit = None;
+    model.observed.scaling.scale_up_blocked_reason = None;
     model.reconcile();
     assert!(condition_types::find(&model.status().conditions, condition_types::SCALING_LIMITED).is_none());
 }

@@ -83,8 +83,8 @@ pub(super) fn overall_tables(comparison: &Comparison<'_>, arms: &[&Overall<'_>])
 pub(super) const OVERALL_HEADINGS: [&str; 9] = [
     "cases",
     "objective met",
-    "only by arm",
-    "only by reference",
+    "met only by arm",
+    "met only by reference",
     "cost / cheapest",
     RECONNECTS_HEADING,
     "mean waiting",
@@ -102,7 +102,7 @@ pub(super) fn overall_cells(comparison: &Comparison<'_>, arm: &Overall<'_>) -> [
             format!("only {} of {}", arm.cases, comparison.case_count)
         },
         arm.cases_within_objective.to_string(),
-        arm.exclusive_successes.to_string(),
+        arm.cases_met_only_by_arm.to_string(),
         arm.avoidable_misses.to_string(),
         cell(RATIO, both.map(|both| both.cost_ratio)),
         reconnects_cell(
@@ -147,7 +147,7 @@ fn outcome_rows<'a>(
         "cost / cheapest",
         RECONNECTS_HEADING,
         "ratio",
-        "cheapest",
+        "cheapest reference arm",
     ])];
     for (name, outcome) in outcomes {
         let Outcome { medians, reference, meets_objective, .. } = *outcome;

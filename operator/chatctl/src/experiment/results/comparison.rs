@@ -81,9 +81,10 @@ pub(crate) struct Overall<'a> {
     /// Number of cases in which the arm missed the objective, and an arm of the reference met it.
     pub(crate) avoidable_misses: usize,
     /// Number of cases in which the arm met the objective, and no arm of the reference did.
-    pub(crate) exclusive_successes: usize,
+    pub(crate) cases_met_only_by_arm: usize,
+    pub(crate) cases_met_by_both: usize,
     /// `None` if the arm and the reference met the objective together in no case, or if a case lacks the reference.
-    pub(crate) against_cheapest: Option<AgainstCheapest>,
+    pub(crate) against_cheapest: Option<CheapestComparison>,
     pub(crate) mean_waiting: f64,
     /// Geometric mean of "cost / ideal". `None` if it is unknown in any case.
     pub(crate) mean_cost_multiple: Option<f64>,
@@ -97,8 +98,7 @@ pub(crate) struct Overall<'a> {
 
 /// An arm beside the cheapest arm of the reference that meets the objective, over the cases in which both meet it.
 #[derive(Clone, Copy)]
-pub(crate) struct AgainstCheapest {
-    pub(crate) cases: usize,
+pub(crate) struct CheapestComparison {
     /// Geometric mean of [`Outcome::ratio_to_cheapest`].
     pub(crate) cost_ratio: f64,
     /// Mean reconnects of the arm, per client and hour.
@@ -106,7 +106,7 @@ pub(crate) struct AgainstCheapest {
     pub(crate) cheapest_reconnects: Option<f64>,
 }
 
-impl AgainstCheapest {
+impl CheapestComparison {
     fn of(outcomes: &[Outcome<'_>]) -> Option<Self> {
         if outcomes.iter().any(|outcome| outcome.reference.is_none()) {
             return None;
@@ -118,7 +118,6 @@ impl AgainstCheapest {
             Some(sum? / compared.len() as f64)
         };
         Some(Self {
-            cases: compared.len(),
             cost_ratio: geometric_mean(&ratios)?,
             reconnects: mean(|outcome| outcome.medians.reconnects),
             cheapest_reconnects: mean(|outcome| outcome.cheapest_reference()?.medians.reconnects),
@@ -148,7 +147,7 @@ impl<'a> Outcome<'a> {
         !self.meets_objective && self.cheapest_reference().is_some()
     }
 
-    fn is_exclusive_success(&self) -> bool {
+    fn is_met_only_by_arm(&self) -> bool {
         self.meets_objective && self.reference.is_some() && self.cheapest_reference().is_none()
     }
 
@@ -226,8 +225,9 @@ impl<'a> Overall<'a> {
             cases: own.len(),
             cases_within_objective: own.iter().filter(|outcome| outcome.meets_objective).count(),
             avoidable_misses: own.iter().filter(|outcome| outcome.is_avoidable_miss()).count(),
-            exclusive_successes: own.iter().filter(|outcome| outcome.is_exclusive_success()).count(),
-            against_cheapest: AgainstCheapest::of(&own),
+            cases_met_only_by_arm: own.iter().filter(|outcome| outcome.is_met_only_by_arm()).count(),
+            cases_met_by_both: own.iter().filter_map(Outcome::ratio_to_cheapest).count(),
+            against_cheapest: CheapestComparison::of(&own),
             mean_waiting: own.iter().map(|outcome| outcome.medians.waiting).sum::<f64>() / own.len() as f64,
             mean_cost_multiple: mean(|outcome| outcome.medians.cost_multiple),
             mean_cost_ratio: mean(Outcome::cost_ratio),
@@ -254,8 +254,7 @@ fn outcomes_in<'a>(case: &CaseResults<'a>, reference: &str) -> Vec<Outcome<'a>> 
     let reference_arm_count = results.experiment.arms.iter().filter(|arm| is_reference(arm)).count();
     // The front of only some of the reference's arms would make the other arms look better than they are.
     let is_reference_complete = reference_points.clone().count() == reference_arm_count;
-    let meets_objective =
-        |point: &Point<'_>| point.waiting <= max_waiting_percent && point.missed_objective.is_none();
+    let meets_objective = |point: &Point<'_>| point.waiting <= max_waiting_percent;
     let cheapest_within_objective = reference_points
         .clone()
         .filter(|point| meets_objective(point))

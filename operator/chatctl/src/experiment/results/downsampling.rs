@@ -13,7 +13,7 @@ use crate::experiment::spec::{Experiment, case::Case};
 const MAX_SAMPLES_PER_RUN: usize = 1_000;
 const TOTAL_SAMPLE_BUDGET: usize = 40_000;
 const MIN_SAMPLES_PER_RUN: usize = 20;
-/// The minimum for a run of a study that no chart shows.
+/// Minimum number of samples of a run that no chart of a study shows.
 const MIN_SAMPLES_PER_UNCHARTED_RUN: usize = 2;
 /// Maximum number of scaling decisions stored per run in `results.json`.
 const MAX_DECISIONS_PER_RUN: usize = 1_000;
@@ -22,7 +22,8 @@ const MIN_DECISIONS_PER_RUN: usize = 10;
 /// Maximum number of scaling decisions that all runs together record for `decisions.csv`. It bounds the file
 /// size and the memory use if autoscalers scale every few seconds for days.
 const MAX_CSV_DECISIONS: usize = 2_000_000;
-/// The same limit for a study. It applies once to the runs that have charts, and once to all other runs.
+/// Maximum number of scaling decisions in `decisions.csv` for the charted runs of a study. The other runs of a simulated
+/// study share as many again.
 const MAX_STUDY_CSV_DECISIONS: usize = 50_000;
 /// Maximum number of rows in `samples.csv` at one row per second (about 23 days). Longer experiments are
 /// downsampled to `DOWNSAMPLED_ROWS` rows.
@@ -90,9 +91,12 @@ pub(crate) fn max_stored_decisions(experiment: &Experiment) -> usize {
 
 /// Returns how many scaling decisions of each run are recorded for `decisions.csv`.
 pub(crate) fn max_csv_decisions(experiment: &Experiment) -> usize {
-    let per_run = MAX_CSV_DECISIONS / experiment.spec.run_count();
     let is_study = experiment.cases.iter().any(|case| case.label.is_some());
-    if is_study { MAX_STUDY_CSV_DECISIONS / max_charted_runs(experiment) } else { per_run }
+    if is_study {
+        MAX_STUDY_CSV_DECISIONS / max_charted_runs(experiment)
+    } else {
+        MAX_CSV_DECISIONS / experiment.spec.run_count()
+    }
 }
 
 impl Results {

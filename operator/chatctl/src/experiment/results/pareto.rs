@@ -36,7 +36,7 @@ pub(crate) struct Point<'a> {
     /// completed.
     pub(crate) has_failed: bool,
     /// Describes an objective other than the waiting time that the arm has missed.
-    pub(super) missed_objective: Option<String>,
+    missed_objective: Option<String>,
     /// Parsed configuration of the experiment arm, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }

@@ -55,7 +55,7 @@ impl ObservedChanges {
             replicas: observation.replicas,
             reason: UNKNOWN_REASON.to_owned(),
             forecast: None,
-            cpu_growth_limit: None,
+            scale_up_blocked_reason: None,
         };
         // The observation already has the new replica count.
         self.pending.push_back(RecordedDecision {

@@ -243,12 +243,12 @@ fn overall(comparison: &Comparison<'_>, parameters: &Parameters) -> Table {
             ("worstCostMultipleCase", case_name(arm.highest_cost_multiple)),
             ("worstCostRatio", json!(arm.highest_cost_ratio.and_then(|outcome| outcome.cost_ratio()))),
             ("worstCostRatioCase", case_name(arm.highest_cost_ratio)),
-            ("casesMetOnlyByArm", json!(arm.exclusive_successes)),
-            ("casesMetByBoth", json!(both.map(|both| both.cases))),
+            ("casesMetOnlyByArm", json!(arm.cases_met_only_by_arm)),
+            ("casesMetByBoth", json!(arm.cases_met_by_both)),
             ("geometricMeanCostRatioToCheapest", json!(both.map(|both| both.cost_ratio))),
-            ("meanReconnectsPerClientHour", json!(both.and_then(|both| both.reconnects))),
+            ("meanReconnectsWhereBothMeet", json!(both.and_then(|both| both.reconnects))),
             (
-                "referenceCheapestMeanReconnectsPerClientHour",
+                "referenceCheapestMeanReconnectsWhereBothMeet",
                 json!(both.and_then(|both| both.cheapest_reconnects)),
             ),
             (

@@ -73,7 +73,6 @@ spec:
       visits: {stay: 20m}
   warmUp: 2d
   nodeStarts: [{median: 15s}, {median: 90s}, {median: 5m}]
-  repeats: 3
   slo: {waitingPercent: 0.1}
   reference: HPA
   arms:

@@ -360,7 +360,8 @@ impl Room for ClusterRoom {
             matches!(phase, Some("Failed" | "Succeeded"))
         };
         let running: Vec<&Pod> = pods.iter().filter(|pod| !has_terminated(pod)).collect();
-        self.node_exits.extend(running.iter().filter_map(|pod| latest_node_exit(pod)));
+        let members = self.arm.is_stateful().then_some(self.replicas);
+        self.node_exits.extend(running.iter().filter_map(|pod| latest_node_exit(pod, members)));
         let counts = join_all(running.iter().map(|pod| fetch_connection_count(pod))).await;
         let previous_nodes = std::mem::take(&mut self.nodes);
         for (pod, connections) in running.into_iter().zip(counts) {
@@ -524,10 +525,18 @@ pub(crate) async fn delete_room(
 }
 
 /// Returns the container ID and a description of the exit after which Kubernetes last restarted the chat node of `pod`.
-fn latest_node_exit(pod: &Pod) -> Option<(String, String)> {
+///
+/// `members` is the desired size of a stateful room. A member beyond that size exits by itself once it has handed over its
+/// shards, which is not reported.
+fn latest_node_exit(pod: &Pod, members: Option<u32>) -> Option<(String, String)> {
     let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
     let node = containers.iter().find(|container| container.name == names::NODE_CONTAINER)?;
     let exit = node.last_state.as_ref()?.terminated.as_ref()?;
+    let ordinal = pod.name_any().rsplit('-').next().and_then(|suffix| suffix.parse::<u32>().ok());
+    let is_leaving = ordinal.zip(members).is_some_and(|(ordinal, members)| ordinal >= members);
+    if is_leaving && exit.exit_code == 0 {
+        return None;
+    }
     let reason = exit.reason.as_deref().unwrap_or("no reason");
     let description = format!("chat node {} exited (exit code {}, {reason})", pod.name_any(), exit.exit_code);
     Some((exit.container_id.clone()?, description))
@@ -550,4 +559,25 @@ fn count_connections(text: &str) -> u32 {
         labels.rsplit(' ').next()?.parse::<u32>().ok()
     };
     text.lines().filter_map(value).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_member_that_exits_after_a_scale_down_is_not_reported() {
+        let is_reported = |exit_code: i32, members: Option<u32>| {
+            let node = json!({
+                "name": names::NODE_CONTAINER,
+                "lastState": {"terminated": {"exitCode": exit_code, "containerID": "id"}},
+            });
+            let pod = json!({"metadata": {"name": "modes-2-4"}, "status": {"containerStatuses": [node]}});
+            latest_node_exit(&serde_json::from_value(pod).unwrap(), members).is_some()
+        };
+        assert!(!is_reported(0, Some(4)));
+        assert!(is_reported(1, Some(4)) && is_reported(0, Some(5)) && is_reported(0, None));
+    }
 }

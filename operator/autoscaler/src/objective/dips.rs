@@ -12,6 +12,9 @@ use crate::window::SlidingMax;
 const MAX_DIP_PHASE: Duration = Duration::from_hours(1);
 /// Maximum fall of a dip, as a fraction of the peak before it. A deeper fall is an outage or the end of a crowd, not noise.
 const MAX_DIP_FRACTION: f64 = 0.55;
+/// Depth of the dips that random arrivals alone cause, in standard deviations of a Poisson-distributed client count. This
+/// part of a dip is not counted, because it does not grow in proportion to the load.
+const RANDOM_DIP_SIGMAS: f64 = 5.0;
 /// Time for which a dip is remembered.
 pub(super) const DIP_MEMORY: Duration = Duration::from_hours(3);
 
@@ -19,7 +22,7 @@ pub(super) const DIP_MEMORY: Duration = Duration::from_hours(3);
 pub(super) struct DipTracker {
     peaks: SlidingMax<f64>,
     troughs: SlidingMax<Trough>,
-    /// Recovered part of each fall, as a fraction of the peak before that fall.
+    /// Depth of each dip, as a fraction of the peak before that fall.
     relative_depths: SlidingMax<f64>,
 }
 
@@ -38,7 +41,10 @@ impl DipTracker {
         let lowest_demand = -trough.negated_demand;
         let is_noise = trough.preceding_peak - lowest_demand <= MAX_DIP_FRACTION * trough.preceding_peak;
         let recovered = if is_noise { demand.min(trough.preceding_peak) - lowest_demand } else { 0.0 };
-        self.relative_depths.push(recovered / trough.preceding_peak.max(1.0), now, DIP_MEMORY);
+        // Independent sources of fluctuation add in quadrature.
+        let random_depth = RANDOM_DIP_SIGMAS * lowest_demand.sqrt();
+        let depth = (recovered.powi(2) - random_depth.powi(2)).max(0.0).sqrt();
+        self.relative_depths.push(depth / trough.preceding_peak.max(1.0), now, DIP_MEMORY);
     }
 
     /// Returns the depth of the deepest recent dip in clients, scaled to the size of the current load.
@@ -51,13 +57,14 @@ impl DipTracker {
 mod tests {
     use super::*;
 
-    /// Returns the depth after demands that are ten minutes apart.
+    /// Returns the depth after demands that are ten minutes apart. Amounts are in thousands of clients, so that random
+    /// arrivals are negligible.
     fn depth_after(demands: &[f64]) -> f64 {
         let mut dips = DipTracker::default();
         for (index, demand) in (0..).zip(demands) {
-            dips.observe(*demand, Duration::from_mins(10 * index));
+            dips.observe(1_000.0 * demand, Duration::from_mins(10 * index));
         }
-        dips.depth().round()
+        (dips.depth() / 1_000.0).round()
     }
 
     #[test]
@@ -67,6 +74,11 @@ mod tests {
         assert_eq!(depth_after(&[1_000.0, 900.0, 800.0]), 0.0);
         assert_eq!(depth_after(&[800.0, 1_000.0, 800.0]), 0.0, "a single burst");
         assert_eq!(depth_after(&[1_000.0, 100.0, 1_000.0]), 0.0, "an outage");
+    }
+
+    #[test]
+    fn the_random_arrivals_of_a_small_load_are_not_scaled_up() {
+        assert_eq!(depth_after(&[0.1, 0.07, 0.1, 1_000.0]), 0.0);
     }
 
     #[test]

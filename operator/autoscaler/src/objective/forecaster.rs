@@ -23,13 +23,9 @@ const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.0;
 /// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.
 const FULL_WEIGHT_RATIO: f64 = 0.5;
 
-/// Seconds of load growth for which the room keeps free connection slots, per node in use.
-///
-/// Without them, only the newest node has free slots while the load rises. The more nodes a room has, the more attempts a
-/// new client needs to reach that node.
-const SPARE_CAPACITY_SECS_PER_NODE: f64 = 1.5;
-/// Maximum period of the rise for which a room has free capacity, however many nodes it has.
-const MAX_SPARE_CAPACITY_SECS: f64 = 60.0;
+/// While the load rises, the room has free capacity for the rise of this period. Otherwise, only the newest node has
+/// free connection slots, and in a large room each new client needs many attempts to reach that node.
+const SPARE_CAPACITY_PERIOD: Duration = Duration::from_secs(60);
 
 /// A forecast of the demand. Amounts are in clients.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,7 +34,7 @@ pub(super) struct Prediction {
     pub(super) rise: f64,
     /// Capacity that the objective requires in addition to the expected demand.
     pub(super) headroom: f64,
-    /// Free capacity that the trend needs. See [`SPARE_CAPACITY_SECS_PER_NODE`].
+    /// Free capacity that the trend needs. See [`SPARE_CAPACITY_PERIOD`].
     pub(super) spare_for_trend: f64,
 }
 
@@ -53,7 +49,6 @@ pub(super) struct Conditions {
     pub(super) seasonal_forecast: f64,
     /// Fraction of their time that clients may wait.
     pub(super) allowed_waiting: f64,
-    pub(super) clients_per_node: f64,
     /// See [`ForecastOutcome::slack`].
     pub(super) slack: f64,
 }
@@ -103,15 +98,8 @@ impl Forecaster {
     }
 
     fn record_step(&mut self, demand: f64, conditions: Conditions, now: Duration) {
-        let Conditions {
-            horizon,
-            typical_load,
-            may_be_held,
-            seasonal_forecast,
-            allowed_waiting,
-            clients_per_node,
-            slack,
-        } = conditions;
+        let Conditions { horizon, typical_load, may_be_held, seasonal_forecast, allowed_waiting, slack } =
+            conditions;
         let horizon_steps = horizon.div_duration_f64(STEP).round() as usize;
         if let Some(&earlier) = self.history.get(horizon_steps - 1) {
             self.learn(&earlier, demand, horizon, now);
@@ -123,9 +111,7 @@ impl Forecaster {
         // If the load reverts to its typical value, its headroom neither vanishes in a dip nor multiplies in a burst.
         let level = (demand + weight(self.reversion_accuracy) * (typical_load - demand)).max(1.0);
         let headroom = self.errors.headroom(level, allowed_waiting);
-        let spare_secs =
-            (SPARE_CAPACITY_SECS_PER_NODE * demand / clients_per_node).min(MAX_SPARE_CAPACITY_SECS);
-        let spare_for_trend = weighted_trend * spare_secs / horizon.as_secs_f64();
+        let spare_for_trend = weighted_trend * SPARE_CAPACITY_PERIOD.div_duration_f64(horizon);
         let prediction = Prediction { rise, headroom, spare_for_trend };
         self.history.push_front(TimeStep {
             demand,

@@ -15,8 +15,6 @@ use crate::{Forecast, window::SlidingMax};
 ///
 /// A constant load stays within about 4σ on either side of its mean.
 const DEADBAND_SIGMAS: f64 = 10.0;
-/// Depth of the dips that random arrivals alone cause, in σ. The deadband of [`DEADBAND_SIGMAS`] covers them.
-const RANDOM_DIP_SIGMAS: f64 = 5.0;
 /// Width of the deadband for noise, as a multiple of the deepest recent dip. The next dip may be deeper.
 const DEADBAND_DIP_MULTIPLE: f64 = 1.1;
 /// Forecast horizon at which the deadband is one dip depth wider, because a forecast extrapolates the noise. Shorter
@@ -44,12 +42,9 @@ pub(super) struct Noise {
 impl Noise {
     /// Returns the maximum capacity that the noise retains in addition to the requirement.
     fn deadband(self, requirement: &Requirement) -> f64 {
-        // Independent sources of fluctuation add in quadrature.
-        let random_depth = RANDOM_DIP_SIGMAS * sigma(requirement);
-        let noise_depth = (self.dip_depth.powi(2) - random_depth.powi(2)).max(0.0).sqrt();
         let amplification =
             requirement.forecast.horizon.div_duration_f64(FULL_AMPLIFICATION_HORIZON).min(1.0);
-        let width = (DEADBAND_DIP_MULTIPLE + amplification) * noise_depth;
+        let width = (DEADBAND_DIP_MULTIPLE + amplification) * self.dip_depth;
         // The deadband starts at the typical load, so that it does not sink with each dip.
         let below_typical_load = self.typical_load - requirement.forecast.demand;
         width + below_typical_load.clamp(0.0, width)

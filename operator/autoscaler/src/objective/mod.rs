@@ -202,7 +202,6 @@ impl ObjectiveScaler {
             may_be_held: self.falls.is_stabilizing(now),
             seasonal_forecast: self.seasonal_forecast,
             allowed_waiting: objective.waiting_percent / 100.0,
-            clients_per_node,
             slack: self.slack,
         };
         self.forecaster.update(&steps, conditions, now);

@@ -337,5 +337,5 @@ fn the_study_of_the_benchmarks_is_valid() {
         fs::write(file, "timestamp,value\n2014-01-01 00:00:00,1\n2016-01-01 00:00:00,1\n").unwrap();
     }
     let experiment = parse(text, directory.path()).unwrap();
-    assert_eq!((experiment.cases.len(), experiment.arms.len()), (27, 101));
+    assert_eq!((experiment.cases.len(), experiment.arms.len()), (27, 106));
 }

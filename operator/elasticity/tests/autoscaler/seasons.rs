@@ -99,7 +99,8 @@ fn weekends_a_holiday_and_summer_time_are_no_worse_than_without_memory() {
             let (learning, forgetting) = (case.run(), with_nightly_restarts(&case, false).run());
             for index in 3..rush_times.len() {
                 let costs = (learning.cost(day(index)), forgetting.cost(day(index)));
-                assert!(costs.0 <= 1.05 * costs.1, "{name}, seed {seed}, day {index}: {costs:?}");
+                // A rush that does not come costs 2%. Random arrivals can add one node to the busy hours, which costs 3.5%.
+                assert!(costs.0 <= 1.06 * costs.1, "{name}, seed {seed}, day {index}: {costs:?}");
                 let waiting = (learning.waiting_percent(day(index)), forgetting.waiting_percent(day(index)));
                 // With starts of 15 s, an unexpected rush causes 0.002 to 0.01%, depending on the random arrivals.
                 assert!(

@@ -11,8 +11,8 @@ use crate::Observation;
 /// Time from the last change in the number of serving nodes until their CPU usage is judged. Clients are rebalanced
 /// within this time.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
-/// Time for which the CPU usage or the deliveries must stay higher before more nodes are tried again. Otherwise, each burst
-/// of messages would add nodes.
+/// Time for which the measurements must contradict a verdict before more nodes are tried again. Otherwise, each burst of
+/// messages would add nodes.
 const RETRY_DELAY: Duration = Duration::from_mins(2);
 /// Time after the last overload for which comparisons and verdicts remain valid. It spans the pauses between bursts.
 const OVERLOAD_MEMORY: Duration = Duration::from_mins(15);
@@ -32,8 +32,11 @@ pub(crate) enum CpuGrowth {
     Unlimited,
     /// The room may have up to this many nodes, and there is no problem to report.
     UpTo(u32),
-    /// The room is overloaded, but the last added nodes did not help. The text has the measurements.
-    Futile(String),
+    /// The room is overloaded, but growing to `nodes` did not help.
+    Futile {
+        nodes: u32,
+        measurements: String,
+    },
 }
 
 /// The mean CPU usage of the serving nodes, and the load of the whole room.
@@ -64,13 +67,13 @@ enum State {
     Idle,
     /// The room may grow until it has enough added nodes for a verdict.
     Growing,
-    /// More nodes did not help, but the load has risen since. The room tries the smallest step that allows a verdict.
+    /// More nodes did not help, but the measurements have changed since. The room tries the smallest step that allows a verdict.
     Retrying,
     Futile {
         /// The usage with the added nodes.
         after: Usage,
-        /// Last time at which the load was not significantly higher than in the measurements.
-        load_unchanged_at: Duration,
+        /// Last time at which the load was not significantly higher, and the added nodes still did not help.
+        confirmed_at: Duration,
     },
 }
 
@@ -87,9 +90,10 @@ impl CpuRelief {
             if is_overloaded {
                 self.overloaded_at = Some(now);
             }
-            if let Some(state) = self.next_comparison(average, now) {
+            self.confirm_verdict(average, now);
+            if let Some(state) = self.state_for_new_baseline(average, now) {
                 self.state = state;
-                self.baseline = current.max(average);
+                self.baseline = current.busier(average);
             } else if self.is_ready_for_verdict(average, now) {
                 self.judge(current, average, now);
             }
@@ -97,25 +101,31 @@ impl CpuRelief {
         self.allowed_growth(now)
     }
 
+    fn confirm_verdict(&mut self, average: Usage, now: Duration) {
+        let State::Futile { after, confirmed_at } = &mut self.state else { return };
+        let is_relieved = average.nodes >= after.nodes && average.is_relieved_since(self.baseline);
+        if !is_relieved && !average.has_higher_load_or_cpu_than(after.max(self.baseline)) {
+            *confirmed_at = now;
+        }
+    }
+
     /// Returns the state in which a new comparison starts from the current usage, or `None` to keep the baseline.
-    fn next_comparison(&mut self, average: Usage, now: Duration) -> Option<State> {
+    fn state_for_new_baseline(&self, average: Usage, now: Duration) -> Option<State> {
         if !self.was_overloaded_within(OVERLOAD_MEMORY, now) || average.millicores_per_node == 0.0 {
             return Some(State::Idle);
         }
-        let has_added_nodes = average.nodes > self.baseline.nodes;
-        match &mut self.state {
+        match self.state {
             State::Idle => Some(State::Growing),
-            // While small steps add up, the baseline is retained.
             State::Growing | State::Retrying => {
-                (!has_added_nodes || average.has_grown_since(self.baseline)).then_some(self.state)
+                // While small steps add up, the baseline is retained.
+                let has_added_nodes = average.nodes > self.baseline.nodes;
+                let is_comparable = has_added_nodes && !average.has_higher_load_or_cpu_than(self.baseline);
+                (!is_comparable).then_some(self.state)
             }
-            State::Futile { after, load_unchanged_at } => {
-                let measured = after.max(self.baseline);
-                if !average.has_grown_since(measured) {
-                    *load_unchanged_at = now;
-                }
-                let has_more_clients = average.connections > SIGNIFICANT_GROWTH * measured.connections;
-                (has_more_clients || now > *load_unchanged_at + RETRY_DELAY).then_some(State::Retrying)
+            State::Futile { after, confirmed_at } => {
+                let has_more_clients =
+                    average.connections > SIGNIFICANT_GROWTH * after.max(self.baseline).connections;
+                (has_more_clients || now > confirmed_at + RETRY_DELAY).then_some(State::Retrying)
             }
         }
     }
@@ -138,9 +148,9 @@ impl CpuRelief {
     fn judge(&mut self, current: Usage, average: Usage, now: Duration) {
         if average.is_relieved_since(self.baseline) {
             self.state = State::Growing;
-            self.baseline = current.max(average);
+            self.baseline = current.busier(average);
         } else {
-            self.state = State::Futile { after: average, load_unchanged_at: now };
+            self.state = State::Futile { after: average, confirmed_at: now };
         }
     }
 
@@ -153,11 +163,14 @@ impl CpuRelief {
             State::Futile { after, .. } if !self.was_overloaded_within(REPORT_PERIOD, now) => {
                 CpuGrowth::UpTo(after.nodes)
             }
-            State::Futile { after, .. } => CpuGrowth::Futile(format!(
-                "growing from {} to {} nodes did not lower the CPU usage per node enough for the load ({:.0}m before, \
-                 {:.0}m after)",
-                before.nodes, after.nodes, before.millicores_per_node, after.millicores_per_node
-            )),
+            State::Futile { after, .. } => CpuGrowth::Futile {
+                nodes: after.nodes,
+                measurements: format!(
+                    "growing from {} to {} nodes did not lower the CPU usage per node enough for the load ({:.0}m before, \
+                     {:.0}m after)",
+                    before.nodes, after.nodes, before.millicores_per_node, after.millicores_per_node
+                ),
+            },
         }
     }
 
@@ -198,7 +211,13 @@ impl Usage {
         }
     }
 
-    /// Returns the higher of each measurement. As a baseline, it neither lags behind a rise nor follows a brief lull.
+    /// Returns the usage with the higher CPU usage. Of the current and the average usage, that is the one that follows a
+    /// rise at once, and ignores a brief lull.
+    fn busier(self, other: Self) -> Self {
+        if self.millicores_per_node >= other.millicores_per_node { self } else { other }
+    }
+
+    /// Returns the higher of each measurement.
     fn max(self, other: Self) -> Self {
         self.combine(other, f64::max)
     }
@@ -209,7 +228,7 @@ impl Usage {
         growth(self.connections, earlier.connections).max(growth(self.deliveries, earlier.deliveries))
     }
 
-    fn has_grown_since(self, earlier: Self) -> bool {
+    fn has_higher_load_or_cpu_than(self, earlier: Self) -> bool {
         self.load_growth_since(earlier) > SIGNIFICANT_GROWTH
             || self.millicores_per_node > SIGNIFICANT_GROWTH * earlier.millicores_per_node
     }
@@ -226,8 +245,8 @@ impl Usage {
             self.load_growth_since(earlier).max(1.0)
         };
         let without_added_nodes = earlier.millicores_per_node * load_ratio;
-        let if_divisible = without_added_nodes * f64::from(earlier.nodes) / f64::from(self.nodes);
+        let with_linear_scaling = without_added_nodes * f64::from(earlier.nodes) / f64::from(self.nodes);
         without_added_nodes - self.millicores_per_node
-            >= MIN_RELIEF_FRACTION * (without_added_nodes - if_divisible)
+            >= MIN_RELIEF_FRACTION * (without_added_nodes - with_linear_scaling)
     }
 }

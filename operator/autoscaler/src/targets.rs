@@ -58,9 +58,12 @@ impl TargetScaler {
             match self.cpu_relief.observe(observation, is_overloaded, now) {
                 CpuGrowth::Unlimited => (u32::MAX, None),
                 CpuGrowth::UpTo(nodes) => (nodes.max(*replicas), None),
-                CpuGrowth::Futile(measurements) => (*replicas, Some(measurements)),
+                // A room that has shrunk in the meantime may grow back.
+                CpuGrowth::Futile { nodes, measurements } => {
+                    (nodes.max(*replicas), (*replicas >= nodes).then_some(measurements))
+                }
             };
-        if recommended.replicas > max_for_cpu {
+        if max_for_cpu < u32::MAX {
             recommended = limit_cpu_target(policy, nodes, recommended, max_for_cpu);
         }
         // The number of waiting clients is unknown, so grow by 50% and estimate again once the new nodes
@@ -185,7 +188,8 @@ fn exceeds_cpu_target(policy: &Policy, observation: &Observation) -> bool {
     total * (1.0 + f64::from(policy.headroom_percent) / 100.0) > f64::from(target) * f64::from(nodes)
 }
 
-/// Lowers `recommended` to `max` nodes, unless a target other than the CPU usage requires more.
+/// Lowers `recommended` to `max` nodes, unless a target other than the CPU usage requires more. The CPU usage is also
+/// excluded from the forecast.
 fn limit_cpu_target(
     policy: &Policy,
     nodes: &[Option<Load>],
@@ -194,10 +198,13 @@ fn limit_cpu_target(
 ) -> Recommendation {
     let without_cpu_target = Policy { targets: Targets { cpu: None, ..policy.targets }, ..policy.clone() };
     let for_other_targets = recommendation::recommend(&without_cpu_target, nodes);
+    if recommended.replicas <= max {
+        return Recommendation { exact: for_other_targets.exact, ..recommended };
+    }
     if for_other_targets.replicas >= max {
         return for_other_targets;
     }
-    let reason = recommended.reason + "; limited until more nodes are known to lower the CPU usage";
+    let reason = recommended.reason + "; limited because added nodes have not lowered the CPU usage so far";
     Recommendation { replicas: max, reason, ..for_other_targets }
 }
 

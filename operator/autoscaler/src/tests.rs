@@ -298,6 +298,28 @@ fn nodes_that_were_added_to_an_idle_room_do_not_delay_its_growth() {
 }
 
 #[test]
+fn a_wrong_verdict_does_not_block_growth_for_long() {
+    let [policy, _] = cpu_bound_policies();
+    let indivisible = CpuCost { per_node: 450, divisible: 0 };
+    let limited = || {
+        let mut room = Room::new(policy.clone(), 8);
+        assert!(room.run_with_cpu(5 * MINUTE, indivisible).scale_up_blocked_reason.is_some());
+        room
+    };
+
+    // The added nodes turn out to help after all.
+    let mut room = limited();
+    let size = room.replicas;
+    let decision = room.run_with_cpu(10 * MINUTE, CpuCost { per_node: 0, divisible: 340 * size });
+    assert!(decision.replicas > size && decision.scale_up_blocked_reason.is_none(), "{decision:?}");
+
+    // The room shrinks in a lull, and then gets a smaller load that more nodes divide.
+    let mut room = limited();
+    assert!(room.run_with_cpu(12 * MINUTE, CpuCost { per_node: 10, divisible: 0 }).replicas < 5);
+    assert!(room.run_with_cpu(10 * MINUTE, CpuCost { per_node: 0, divisible: 2_400 }).replicas >= 8);
+}
+
+#[test]
 fn a_rollout_does_not_end_the_limit_on_growth() {
     let [policy, _] = cpu_bound_policies();
     let mut room = Room::new(policy, 1);

@@ -24,6 +24,8 @@ pub(super) struct DipTracker {
     troughs: SlidingMax<Trough>,
     /// Depth of each dip, as a fraction of the peak before that fall.
     relative_depths: SlidingMax<f64>,
+    /// Time until which the samples may include the recovery from a fall that was too deep for a dip.
+    ignores_dips_until: Duration,
 }
 
 /// A sample of the demand. The derived order ranks the lowest demand highest.
@@ -36,10 +38,13 @@ struct Trough {
 impl DipTracker {
     pub(super) fn observe(&mut self, demand: f64, now: Duration) {
         let preceding_peak = self.peaks.push(demand, now, MAX_DIP_PHASE);
+        if preceding_peak - demand > MAX_DIP_FRACTION * preceding_peak {
+            self.ignores_dips_until = now + 2 * MAX_DIP_PHASE;
+        }
         let trough =
             self.troughs.push(Trough { negated_demand: -demand, preceding_peak }, now, MAX_DIP_PHASE);
         let lowest_demand = -trough.negated_demand;
-        let is_noise = trough.preceding_peak - lowest_demand <= MAX_DIP_FRACTION * trough.preceding_peak;
+        let is_noise = now > self.ignores_dips_until;
         let recovered = if is_noise { demand.min(trough.preceding_peak) - lowest_demand } else { 0.0 };
         // Independent sources of fluctuation add in quadrature.
         let random_depth = RANDOM_DIP_SIGMAS * lowest_demand.sqrt();
@@ -47,7 +52,7 @@ impl DipTracker {
         self.relative_depths.push(depth / trough.preceding_peak.max(1.0), now, DIP_MEMORY);
     }
 
-    /// Returns the depth of the deepest recent dip in clients, scaled to the size of the current load.
+    /// Returns the depth of the deepest recent dip in clients, scaled to the peak demand of the last hour.
     pub(super) fn depth(&self) -> f64 {
         self.relative_depths.max().unwrap_or_default() * self.peaks.max().unwrap_or_default()
     }
@@ -73,7 +78,11 @@ mod tests {
         assert_eq!(depth_after(&[1_000.0, 800.0, 850.0]), 50.0);
         assert_eq!(depth_after(&[1_000.0, 900.0, 800.0]), 0.0);
         assert_eq!(depth_after(&[800.0, 1_000.0, 800.0]), 0.0, "a single burst");
-        assert_eq!(depth_after(&[1_000.0, 100.0, 1_000.0]), 0.0, "an outage");
+        assert_eq!(
+            depth_after(&[1_000.0, 100.0, 500.0, 1e3, 1e3, 1e3, 1e3, 1e3, 1e3, 1e3]),
+            0.0,
+            "an outage"
+        );
     }
 
     #[test]

@@ -16,9 +16,9 @@ const MIN_CHANGE_FRACTION: f64 = 0.05;
 const MIN_CHANGE_SIGMAS: f64 = 4.0;
 /// Minimum size of a significant change, as a multiple of the measured noise.
 const MIN_CHANGE_NOISE_MULTIPLE: f64 = 14.0;
-/// Maximum mean deviation of a level load from its typical value, as a fraction of that value. Normally distributed
+/// Maximum mean deviation of a steady load from its typical value, as a fraction of that value. Normally distributed
 /// noise with a standard deviation of 10% has a mean deviation of 8%.
-const MAX_LEVEL_DEVIATION: f64 = 0.12;
+const MAX_STEADY_DEVIATION: f64 = 0.12;
 
 /// Rolling medians of the load and of its noise. Samples are stored latest first.
 #[derive(Clone, Debug, Default)]
@@ -72,8 +72,8 @@ impl Fluctuation {
     }
 
     /// Returns whether the load of the last hour has stayed near its typical value.
-    pub(super) fn is_level(&self) -> bool {
-        self.mean_deviation <= MAX_LEVEL_DEVIATION * self.typical_load
+    pub(super) fn is_steady(&self) -> bool {
+        self.mean_deviation <= MAX_STEADY_DEVIATION * self.typical_load
     }
 
     /// Returns the number of clients by which a load of `clients` must change to stand out from the room's

@@ -31,7 +31,7 @@ fn sigma(requirement: &Requirement) -> f64 {
     requirement.forecast.demand.sqrt()
 }
 
-/// The noise of a level load. Amounts are in clients. The default is a load without noise.
+/// The noise of a steady load. Amounts are in clients. The default is a load without noise.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Noise {
     pub(super) typical_load: f64,

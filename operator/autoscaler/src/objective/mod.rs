@@ -243,10 +243,10 @@ impl ObjectiveScaler {
         Requirement { forecast, min_capacity, peak_demand, is_seasonal, is_full }
     }
 
-    /// Returns the noise for which the room retains nodes. It retains none for a load that is not level, because staying
+    /// Returns the noise for which the room retains nodes. It retains none for a load that is not steady, because staying
     /// sized for the peaks of such a load would cost too much.
     fn noise(&self) -> Noise {
-        if !self.fluctuation.is_level() {
+        if !self.fluctuation.is_steady() {
             return Noise::default();
         }
         Noise { typical_load: self.fluctuation.typical_load(), dip_depth: self.dips.depth() }

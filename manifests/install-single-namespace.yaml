@@ -4907,6 +4907,10 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
+                  rafaf2524:
+                    default: true
+                    description: Always true.
+                    type: boolean
                 type: object
               message:
                 default: ""

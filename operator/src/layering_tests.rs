@@ -7,6 +7,7 @@ const LAYERS: &[&str] = &[
     "nodes",
     "room",
     "build",
+    "reconcile::scaling_decisions",
     "reconcile::observe",
     "reconcile::validate",
     "reconcile::plan",

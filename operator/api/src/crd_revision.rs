@@ -72,7 +72,7 @@ impl HasCrdRevision for ChatRoom {
 }
 
 impl HasCrdRevision for ChatExperiment {
-    const RELEASED_REVISIONS: &[&str] = &["r14eba808", "r4c24a576"];
+    const RELEASED_REVISIONS: &[&str] = &["r14eba808", "r4c24a576", "rafaf2524"];
 
     fn revision() -> &'static str {
         static REVISION: LazyLock<String> = LazyLock::new(|| compute_revision(&ChatExperiment::crd()));

@@ -20,8 +20,11 @@ use chat_state::ids::{Position, ShardId};
 const SCAN_BYTES_PER_ACCOUNT: u64 = 450;
 /// The reserve adds an eighth of the largest shard, for its growth since the last measurement.
 const GROWTH_DIVISOR: u64 = 8;
-/// Number of events after which the recorded size of a shard is outdated.
+/// Number of events after which the recorded size of a shard is outdated, unless the shard is large.
 const MAX_UNMEASURED_EVENTS: u64 = 32_768;
+/// Assumed growth of a shard per event. A large shard is measured again when it may have used up the reserve for its
+/// growth. A measurement encodes the whole shard, so a fixed number of events would make a storm of sign-ins quadratic.
+const GROWTH_BYTES_PER_EVENT: u64 = 100;
 /// Time after which the recorded size of a shard is outdated if the shard has changed at all. A single event can delete
 /// much data.
 const MAX_MEASUREMENT_AGE: Duration = Duration::from_secs(300);
@@ -68,7 +71,8 @@ impl MemoryReserve {
         let recorded = self.lock().shards.get(&shard).copied().unwrap_or_default();
         let event_count = recorded.position.0.abs_diff(position.0);
         let is_old = recorded.measured_at.is_some_and(|at| at.elapsed() >= MAX_MEASUREMENT_AGE);
-        event_count >= MAX_UNMEASURED_EVENTS || (event_count > 0 && is_old)
+        let max_events = MAX_UNMEASURED_EVENTS.max(recorded.bytes / GROWTH_DIVISOR / GROWTH_BYTES_PER_EVENT);
+        event_count >= max_events || (event_count > 0 && is_old)
     }
 
     pub(crate) fn set_managed_accounts(&self, count: usize) {
@@ -135,5 +139,9 @@ mod tests {
         reserve.record_shard(shard, Position(100_000), 1);
         assert!(!reserve.is_outdated(shard, Position(110_000)));
         assert!(reserve.is_outdated(shard, Position(140_000)));
+
+        reserve.record_shard(shard, Position(100_000), 80_000_000);
+        assert!(!reserve.is_outdated(shard, Position(190_000)), "a large shard has more reserve for growth");
+        assert!(reserve.is_outdated(shard, Position(200_000)));
     }
 }

@@ -61,7 +61,8 @@ impl<K, V> SharedMap<K, V> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.pages.iter().flat_map(|page| page.entries.iter()).map(|(key, value)| (key, value))
+        let entries = self.pages.iter().flat_map(|page| page.entries.iter());
+        entries.inspect(|_| crate::visits::record(1)).map(|(key, value)| (key, value))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
@@ -147,9 +148,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         V: Default,
     {
-        if !self.contains_key(key) {
-            self.insert(key.clone(), V::default());
+        if let Ok(slot) = self.find(key) {
+            return self.value_mut(slot);
         }
+        self.insert(key.clone(), V::default());
         self.get_mut(key).expect("the key was inserted")
     }
 

@@ -28,6 +28,9 @@ const PADDING_BYTES: usize = 64;
 /// batches, because each removal moves the unsent bytes.
 const MAX_RETAINED_SENT_BYTES: usize = 64 * 1024;
 
+/// Initial capacity of a connection's private buffer. It fits a typical line, which is appended in many small pieces.
+const INITIAL_CAPACITY_BYTES: usize = 512;
+
 /// Buffers of encoded broadcast lines, shared by all connections of a worker.
 ///
 /// The buffers are cleared before the next broadcast if no [`OutputBuffer`] refers to them.
@@ -153,6 +156,9 @@ impl OutputBuffer {
             shared.ref_count -= 1;
         }
         let Storage::Own { bytes, .. } = &mut self.0 else { unreachable!("the bytes were just copied") };
+        if bytes.capacity() == 0 {
+            bytes.reserve(INITIAL_CAPACITY_BYTES);
+        }
         bytes
     }
 

@@ -50,8 +50,7 @@ impl Replicas {
     ///
     /// The list is empty at feature levels at which messages do not record accounts.
     pub(crate) fn other_users_of_account(&self, user: UserId) -> Vec<UserId> {
-        let Some(account) = self.directory().named_account_of(user) else { return Vec::new() };
-        self.directory().users_by_account_number(account.number).filter(|other| *other != user).collect()
+        self.directory().users_of_same_account(user).filter(|other| *other != user).collect()
     }
 
     /// Returns the away message of one user, or `None` if the user is not away.

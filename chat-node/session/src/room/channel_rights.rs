@@ -45,21 +45,25 @@ impl RoomView {
         if !self.has_account_ranks(channel.shard) {
             return self.provider_rank_command(found, user);
         }
-        let sync = MemberSync {
+        let mut sync = MemberSync {
             channel,
             user,
             prefix: Arc::clone(&directory.user(user)?.prefix),
             account: directory
                 .account_of(user)
                 .and_then(|account| self.channel_account(account, &found.name)),
-            previous_owner_period: directory
-                .named_account_of(user)
-                .and_then(|account| directory.previous_owners_period(&account)),
+            previous_owner_period: None,
             is_server_operator: self.is_server_operator(user),
             requested_rank,
             by: Arc::from(&*self.config.server_name),
         };
-        shard.needs_sync(&sync).then(|| ServerAction::SyncMember(&sync).encode(shard.level()))
+        if !shard.needs_sync(&sync) {
+            return None;
+        }
+        // `needs_sync` ignores this field, and every node calls it for every join, so the lookup is done only here.
+        sync.previous_owner_period =
+            directory.named_account_of(user).and_then(|account| directory.previous_owners_period(&account));
+        Some(ServerAction::SyncMember(&sync).encode(shard.level()))
     }
 
     /// Returns the users whose rights may differ from their sources after `command` caused `event` in a channel shard.

@@ -109,7 +109,7 @@ impl RoomView {
         let meets_rule = || {
             self.unexpired_claims(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))
         };
-        account.can_have_privileges() && (is_named() || meets_rule())
+        account.can_have_privileges() && (is_named() || (!rules.is_empty() && meets_rule()))
     }
 
     /// Returns whether the user still has server operator status although the account that granted it no

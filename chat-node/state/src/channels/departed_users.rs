@@ -18,7 +18,6 @@ use crate::{
     ids::{ChannelId, Incarnation, PersonId, Position, UserId, home_shard},
     outcome::Refusal,
     replay_buffer::Audience,
-    visits,
 };
 
 /// Number of departed users' records that a shard keeps before it starts to prune them.
@@ -80,7 +79,7 @@ impl ChannelShard {
 
     /// Returns the records of the users who left the room, as far as they have not been pruned.
     pub(crate) fn forgotten_users(&self) -> impl Iterator<Item = (UserId, &Forgotten)> {
-        self.state.forgotten.iter().inspect(|_| visits::record(1)).map(|(user, record)| (*user, record))
+        self.state.forgotten.iter().map(|(user, record)| (*user, record))
     }
 
     /// Returns the position of the event that removed `user` from this shard, which the `ReleaseNick` command needs.

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -168,6 +169,20 @@ impl Directory {
         let name = self.accounts.account_name_of(user)?;
         let number = *self.accounts.numbers.numbers.get(name)?;
         Some(NamedAccount { number, name: self.accounts.accounts.get(name)?.name.clone() })
+    }
+
+    /// Returns the number of the account that `user` is signed in to.
+    pub(super) fn account_number_of(&self, user: UserId) -> Option<AccountNumber> {
+        self.accounts.numbers.numbers.get(self.accounts.account_name_of(user)?).copied()
+    }
+
+    /// Returns the users who are signed in to the same account as `user`, including `user`.
+    ///
+    /// Returns no users for guests, and until the feature level supports `Feature::AccountOwnership`.
+    pub fn users_of_same_account(&self, user: UserId) -> impl Iterator<Item = UserId> {
+        let has_numbers = self.level().supports(Feature::AccountOwnership);
+        let name = self.accounts.account_name_of(user).filter(|_| has_numbers);
+        name.into_iter().flat_map(|name| self.accounts.users_of(name))
     }
 
     pub fn account_by_number(&self, number: AccountNumber) -> Option<&Account> {

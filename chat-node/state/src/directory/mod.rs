@@ -387,7 +387,7 @@ impl Directory {
     }
 
     pub fn closing(&self) -> impl Iterator<Item = (UserId, &ClosingUser)> {
-        self.state.closing.iter().inspect(|_| visits::record(1)).map(|(id, closing)| (*id, &**closing))
+        self.state.closing.iter().map(|(id, closing)| (*id, &**closing))
     }
 
     pub fn closing_user(&self, user: UserId) -> Option<&ClosingUser> {

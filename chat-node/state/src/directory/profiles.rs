@@ -122,8 +122,7 @@ impl Directory {
         if self.profiles.by_account.is_empty() {
             return None;
         }
-        let account = self.named_account_of(user).map(|account| account.number);
-        self.display_name(account.or_else(|| self.account_of_closing_user(user))?)
+        self.display_name(self.account_number_of(user).or_else(|| self.account_of_closing_user(user))?)
     }
 
     /// Returns the real name that IRC clients see: the account's display name, or else the name that the user's client

@@ -116,8 +116,9 @@ impl ReadMarkers {
 
 impl Directory {
     fn reader(&self, user: UserId) -> MarkerOwner {
-        let account = self.account_of(user).map(|account| self.accounts.shared_name(&folded(&account.name)));
-        account.map_or(MarkerOwner::User(user), MarkerOwner::Account)
+        let name = self.accounts.account_name_of(user);
+        let account = name.and_then(|name| self.accounts.accounts.get_key_value(name));
+        account.map_or(MarkerOwner::User(user), |(name, _)| MarkerOwner::Account(Arc::clone(name)))
     }
 
     /// Returns the time up to which `user` has read the conversation with `target`, in Unix milliseconds.
@@ -150,11 +151,13 @@ impl Directory {
         let lead_ms =
             if self.level().supports(Feature::IncreasingMessageTimes) { MAX_TIMESTAMP_LEAD_MS } else { 0 };
         let at_ms = at_ms.min(self.time_ms().saturating_add(lead_ms));
-        if self.read_marker(user, target).is_some_and(|marker| marker >= at_ms) {
+        let reader = self.reader(user);
+        let markers = self.accounts.read_markers.0.get_or_default(&reader);
+        let folded_target = folded(target);
+        if markers.get(&folded_target).is_some_and(|marker| marker >= at_ms) {
             return Err(Refusal::NoChange);
         }
-        let reader = self.reader(user);
-        self.accounts.read_markers.0.get_or_default(&reader).set(&folded(target), at_ms);
+        markers.set(&folded_target, at_ms);
         Ok((Some(user), EventKind::ReadMarked { user, target: target.to_owned() }))
     }
 }

@@ -6,10 +6,15 @@
 //! - the hint channels: one for each node in the append's hint, or a single one for all nodes.
 //!
 //! A reader listens to only one kind at a time.
+//!
+//! The server wakes every listening connection for every `NOTIFY`, whatever its channel. In a busy room, a notification
+//! that no other node needs at once is therefore delayed, and merged with later notifications.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chat_entry::{hint::Hint, ids::Incarnation};
+use chat_log::shared::reading::HINT_TIMEOUT;
+use tokio::{sync::Notify, time::timeout};
 use tokio_postgres::types::Type;
 
 use crate::{connections::Connections, schema::Schema};
@@ -18,6 +23,8 @@ use crate::{connections::Connections, schema::Schema};
 #[derive(Default)]
 pub(crate) struct PendingNotifications {
     state: Mutex<State>,
+    /// Wakes the sending task when a hint is added.
+    hint_added: Notify,
 }
 
 #[derive(Default)]
@@ -27,6 +34,16 @@ struct State {
     own_incarnation: Option<Incarnation>,
     pending: Option<Hint>,
     is_sending: bool,
+    /// Whether this node's reader waits for hints, which it does only in a busy room.
+    is_room_busy: bool,
+}
+
+impl State {
+    /// Returns whether a notification is pending that no other node needs at once.
+    fn can_delay(&self) -> bool {
+        let Some(Hint::Nodes(nodes)) = &self.pending else { return false };
+        self.is_room_busy && nodes.iter().all(|node| Some(*node) == self.own_incarnation)
+    }
 }
 
 impl PendingNotifications {
@@ -34,15 +51,34 @@ impl PendingNotifications {
         self.state().own_incarnation = Some(incarnation);
     }
 
+    pub(crate) fn set_room_busy(&self, is_busy: bool) {
+        self.state().is_room_busy = is_busy;
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no thread panics while it holds the announcements")
     }
 
-    /// Takes the set of nodes that still need to be notified.
+    /// Adds nodes to the pending notification. Returns `true` if the caller must spawn the sending task.
+    fn add(&self, hint: &Hint) -> bool {
+        let mut state = self.state();
+        state.pending.get_or_insert(Hint::NO_NODES).merge(hint);
+        self.hint_added.notify_one();
+        !std::mem::replace(&mut state.is_sending, true)
+    }
+
+    /// Waits until the pending notification is due, and takes the set of nodes to notify.
     ///
     /// Returns `None` if no notification is pending. The sending task must then exit, because the next append
     /// will spawn a new task.
-    fn take_pending(&self) -> Option<Hint> {
+    async fn take_when_due(&self) -> Option<Hint> {
+        let becomes_urgent = async {
+            while self.state().can_delay() {
+                self.hint_added.notified().await;
+            }
+        };
+        // Readers that want every entry then get it as late as the readers that wait for hints.
+        let _ = timeout(HINT_TIMEOUT, becomes_urgent).await;
         let mut state = self.state();
         state.is_sending = state.pending.is_some();
         state.pending.take()
@@ -56,9 +92,7 @@ impl PendingNotifications {
 /// commits. This also lets one notification cover many appends.
 pub(crate) fn notify_readers(connections: &Arc<Connections>, hint: &Hint) {
     connections.reader_waker.wake.notify_one();
-    let mut state = connections.notifications.state();
-    state.pending.get_or_insert(Hint::NO_NODES).merge(hint);
-    if !std::mem::replace(&mut state.is_sending, true) {
+    if connections.notifications.add(hint) {
         tokio::spawn(send_pending(Arc::clone(connections)));
     }
 }
@@ -82,7 +116,7 @@ pub(crate) fn listen_statements(schema: &Schema, hint_recipient: Option<Incarnat
 
 async fn send_pending(connections: Arc<Connections>) {
     let Connections { schema, notifications, reader_waker, .. } = &*connections;
-    while let Some(hint) = notifications.take_pending() {
+    while let Some(hint) = notifications.take_when_due().await {
         let mut channels = vec![schema.name().to_owned()];
         match hint {
             Hint::Nodes(nodes) => {
@@ -109,4 +143,41 @@ const ALL_NODES: &str = "all";
 /// identifier length limit. A checksum collision between rooms only causes spurious wake-ups.
 fn hint_channel_name(schema: &Schema, receiver: impl std::fmt::Display) -> String {
     format!("chatroom_{:08x}_hints_{receiver}", crc32c::crc32c(schema.name().as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    const OWN: Incarnation = Incarnation(1);
+    const LATER: Duration = Duration::from_millis(30);
+
+    /// Adds a hint for this node alone, and `second` a little later. Returns the first notification and its delay.
+    async fn first_notification(is_room_busy: bool, second: Hint) -> (Option<Hint>, Duration) {
+        let notifications = PendingNotifications::default();
+        notifications.set_own_incarnation(OWN);
+        notifications.set_room_busy(is_room_busy);
+        let started_at = Instant::now();
+        notifications.add(&Hint::Nodes(vec![OWN]));
+        let take = async { (notifications.take_when_due().await, started_at.elapsed()) };
+        let add_second = async {
+            sleep(LATER).await;
+            notifications.add(&second);
+        };
+        futures::join!(take, add_second).0
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notification_is_delayed_only_in_a_busy_room_and_until_another_node_needs_it() {
+        let own = || Hint::Nodes(vec![OWN]);
+        let both = || Hint::Nodes(vec![OWN, Incarnation(2)]);
+        assert_eq!(first_notification(false, own()).await, (Some(own()), Duration::ZERO));
+        assert_eq!(first_notification(true, own()).await, (Some(own()), HINT_TIMEOUT));
+        assert_eq!(first_notification(true, both()).await, (Some(both()), LATER));
+        assert_eq!(first_notification(true, Hint::All).await, (Some(Hint::All), LATER));
+    }
 }

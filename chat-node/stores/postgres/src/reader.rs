@@ -145,6 +145,7 @@ impl PostgresReader {
     }
 
     async fn listen_for(&mut self, hinted: Option<Incarnation>) -> Result<(), StoreError> {
+        self.connections.notifications.set_room_busy(hinted.is_some());
         if std::mem::replace(&mut self.hint_recipient, hinted) != hinted
             && let Some((connection, _)) =
                 self.connection.as_ref().filter(|(connection, _)| !connection.is_pooled)

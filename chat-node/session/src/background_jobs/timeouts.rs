@@ -17,6 +17,10 @@ use crate::{
     types::Now,
 };
 
+/// Maximum number of sessions that expire per second. A crowd that has lost its connections at once would otherwise fill
+/// the log ahead of other users' messages.
+const MAX_EXPIRIES_PER_RUN: usize = 1_024;
+
 impl BackgroundJobs {
     /// Returns requests to expire the sessions whose clients have not reconnected within the resume timeout.
     ///
@@ -34,7 +38,8 @@ impl BackgroundJobs {
             let key = (session, known.generation);
             let seen_ms = self.detached_since.get(&key).copied().unwrap_or(now.monotonic_ms);
             since.insert(key, seen_ms);
-            if now.monotonic_ms.saturating_sub(seen_ms) >= window_ms {
+            let has_expired = now.monotonic_ms.saturating_sub(seen_ms) >= window_ms;
+            if has_expired && job_requests.requests.len() < MAX_EXPIRIES_PER_RUN {
                 let generation = known.generation;
                 let command = Command::Directory(DirectoryCommand::Expire { session, generation });
                 job_requests.request_once(Job::Expire(session, generation), ShardId::DIRECTORY, command);

@@ -1,8 +1,8 @@
 //! Computes delivery hints: the nodes that must be woken because their clients are affected by a request.
 //!
-//! Only messages and read markers wake a subset of the nodes. Any other request wakes all nodes, and a woken
-//! node reads all shards. A client that joins, signs in or resumes therefore sees everything that was
-//! acknowledged earlier.
+//! Only messages, read markers and a [storm of sign-ins](super::sign_in_batcher) wake a subset of the nodes. Any other
+//! request wakes all nodes. The proposing node is always woken, and a woken node reads all shards. A client that joins,
+//! signs in or resumes therefore sees everything that was acknowledged earlier.
 
 use chat_state::{
     channels::action::UserAction,
@@ -19,7 +19,7 @@ use crate::room::{RoomView, replicas::Replicas};
 /// are woken, because the recipients are likely spread across nearly all of them.
 const MAX_HINTED_RECIPIENTS: usize = 16;
 
-pub(crate) fn wakeup_hint_for(room: &RoomView, requests: &[Request]) -> Hint {
+pub(crate) fn wakeup_hint_for<'a>(room: &RoomView, requests: impl Iterator<Item = &'a Request>) -> Hint {
     let Some(own) = room.incarnation else { return Hint::All };
     let mut hint = Hint::Nodes(vec![own]);
     let nodes = room.replicas.directory().nodes().count();

@@ -1,8 +1,10 @@
 //! The session layer's side of the log: queues proposals, and orders the committed entries of all shards.
 
 pub(crate) mod consistent_cut;
+mod departure_limiter;
 pub(crate) mod hints;
 pub(crate) mod reorder_buffer;
+pub(crate) mod sign_in_batcher;
 
 use std::mem;
 
@@ -12,12 +14,17 @@ use chat_state::{
     ids::ShardId,
 };
 
+use self::{departure_limiter::DepartureLimiter, sign_in_batcher::SignInBatcher};
 use crate::room::RoomView;
 
-/// The requests that wait for the I/O layer to submit them to the log, in order.
+/// The requests that wait for the I/O layer to submit them to the log.
+///
+/// Requests stay in order, except while a crowd signs in or leaves. The crowd's requests are then held back.
 #[derive(Default)]
 pub(crate) struct ProposalQueue {
     requests: Vec<(ShardId, Request)>,
+    pub(crate) sign_in_batcher: SignInBatcher,
+    departure_limiter: DepartureLimiter,
 }
 
 impl ProposalQueue {
@@ -42,12 +49,25 @@ impl ProposalQueue {
             }
             _ => false,
         };
-        let Some(at) = self.requests.iter().rposition(has_id) else { return false };
-        self.requests.remove(at);
-        true
+        for requests in [&mut self.requests, self.sign_in_batcher.batch_mut()] {
+            if let Some(at) = requests.iter().rposition(has_id) {
+                requests.remove(at);
+                return true;
+            }
+        }
+        false
     }
 
-    pub(crate) fn take_all(&mut self) -> Vec<(ShardId, Request)> {
-        mem::take(&mut self.requests)
+    /// Removes and returns the requests that are due. A node that `is_stopping` holds back no departures, because they
+    /// would be lost.
+    pub(crate) fn take_due(&mut self, room: &RoomView, is_stopping: bool) -> Vec<(ShardId, Request)> {
+        let mut requests = mem::take(&mut self.requests);
+        self.sign_in_batcher.hold_and_release(room, &mut requests);
+        if is_stopping {
+            self.departure_limiter.release_all(&mut requests);
+        } else {
+            self.departure_limiter.hold_and_release(&mut requests, room.replicas.directory(), room.now);
+        }
+        requests
     }
 }

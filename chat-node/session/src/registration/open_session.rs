@@ -16,6 +16,7 @@ use crate::{
     close::CloseReason,
     commands::{channel::send_topic_and_names, session::NICK_OWNED_MESSAGE, users::set_away_quietly},
     connection::{Phase, registration::Registration, resume_status::SessionStart},
+    log::sign_in_batcher::MIN_CONCURRENT_SIGN_INS,
     registration::{
         Registrations,
         operator_reserve::{has_signed_in_to_operator_account, reject_for_lack_of_capacity},
@@ -77,6 +78,16 @@ impl Registrations {
         let command =
             room.replicas.directory().encoder().open(open, signed_in, guest_sign_in, host_key(room, clients));
         clients.proposals.push(room, ShardId::DIRECTORY, None, Command::Directory(command));
+        if self.has_concurrent_sign_ins(clients) {
+            clients.proposals.sign_in_batcher.record_storm(room);
+        }
+    }
+
+    /// Returns whether [`MIN_CONCURRENT_SIGN_INS`] clients are waiting for a new session. Resumes do not count.
+    fn has_concurrent_sign_ins(&self, clients: &Clients) -> bool {
+        let waiting = self.opening.values().filter_map(|id| clients.connections.find(*id));
+        let opening = waiting.filter(|connection| matches!(connection.phase(), Phase::Opening { .. }));
+        opening.take(MIN_CONCURRENT_SIGN_INS).count() == MIN_CONCURRENT_SIGN_INS
     }
 
     /// Removes a pending request to open or resume a session.

@@ -25,15 +25,19 @@ use crate::{
 };
 
 impl Worker {
-    /// Returns the requests queued since the last call. They must be submitted to the log in this order.
+    /// Returns the requests to submit to the log, in this order.
+    ///
+    /// While a crowd signs in or leaves, some requests are returned only after a later tick or entry.
     pub fn take_requests(&mut self) -> Vec<(ShardId, Request)> {
-        self.clients.proposals.take_all()
+        self.clients.proposals.take_due(&self.room, self.relocation.is_draining())
     }
 
     /// Returns the chat nodes to wake once `requests` are in the log: this node, and the nodes that the
     /// recipients are connected to. Falls back to all nodes if the recipients are unknown.
     pub fn wakeup_hint_for(&self, requests: &[Request]) -> Hint {
-        wakeup_hint_for(&self.room, requests)
+        let batcher = &self.clients.proposals.sign_in_batcher;
+        let may_wake_other_nodes = |request: &&Request| !batcher.is_part_of_storm(&self.room, request);
+        wakeup_hint_for(&self.room, requests.iter().filter(may_wake_other_nodes))
     }
 
     /// Handles a committed log entry. Each shard's entries must arrive in order and without gaps.

@@ -32,6 +32,7 @@ impl Worker {
     /// second. Rate-limited connections and delayed sign-ins are retried on every call.
     pub fn tick(&mut self, now: Now) {
         self.room.now = now;
+        self.clients.proposals.sign_in_batcher.on_tick();
         self.ticks = self.ticks.wrapping_add(1);
         let part = (self.ticks % TICKS_PER_ROUND) as usize;
         let mut movable = 0;

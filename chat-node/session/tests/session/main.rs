@@ -5,6 +5,7 @@ mod archives;
 mod audit;
 mod backlog;
 mod broadcasts;
+mod crowds;
 mod files;
 mod harness;
 mod history_pages;

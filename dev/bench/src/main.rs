@@ -6,7 +6,7 @@
 //!
 //! - Commands: `archive/mod.rs`, `archive_files.rs`, `audience/mod.rs`, `commit.rs`, `crowd/mod.rs`,
 //!   `failover.rs`, `fanout/mod.rs`, `faults/mod.rs`, `fill/mod.rs`, `heartbeats.rs`, `history/mod.rs`,
-//!   `idle.rs`, `scale.rs`, `stateless/mod.rs`.
+//!   `idle.rs`, `scale.rs`, `soak/mod.rs`, `stateless/mod.rs`.
 //! - Systems under test: `room.rs`, `store/mod.rs`, and for comparison `bare_relay/mod.rs`, `etcd.rs`, `nats.rs`,
 //!   `ngircd.rs`.
 //! - Load generation and measurement: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
@@ -31,6 +31,7 @@ mod ngircd;
 mod process;
 mod room;
 mod scale;
+mod soak;
 mod stateless;
 mod store;
 mod table;
@@ -77,6 +78,8 @@ enum BenchCommand {
     History(history::Options),
     /// Fill a stateful room under a memory limit until it refuses more data, and check that no node is killed.
     Fill(fill::Options),
+    /// Run a stateful room under churn for hours, and check that its memory, file descriptors and disk space level off.
+    Soak(soak::Options),
     /// Measure the cost of log archiving, and the speed of a restore from the archive.
     Archive(archive::Options),
     /// Measure the memory of backup, retention and restore with few and with very many log files.
@@ -108,6 +111,7 @@ fn default_chat_node_path() -> PathBuf {
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         BenchCommand::Stateless(options) => stateless::run(&options),
+        BenchCommand::Soak(options) => soak::run(&options),
         BenchCommand::Failover(options) => failover::run(&options),
         BenchCommand::Faults(options) => faults::stateful::run(&options),
         BenchCommand::StoreFaults(options) => faults::store::run(&options),

@@ -83,6 +83,11 @@ pub(crate) fn peak_anonymous_memory(pid: u32) -> Result<u64> {
     Ok(peak_memory(pid)?.saturating_sub(file_bytes))
 }
 
+/// Returns the resident memory of a process without its executable, in bytes.
+pub(crate) fn anonymous_memory(pid: u32) -> Result<u64> {
+    status_field_bytes(pid, "RssAnon:")
+}
+
 fn status_field_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix(field));

@@ -33,6 +33,7 @@ struct Probe {
 #[derive(Default)]
 struct SharedState {
     probes: Mutex<Vec<Probe>>,
+    is_paused: AtomicBool,
     should_stop: AtomicBool,
 }
 
@@ -61,6 +62,11 @@ impl Bystander {
             move || send_probes(connections, &channels, &state)
         });
         Ok(Self { state, thread: Some(thread) })
+    }
+
+    /// Stops or resumes sending messages.
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.state.is_paused.store(is_paused, Ordering::Relaxed);
     }
 
     /// Returns the p99 latency of the messages that were sent since `start`, after waiting for their echoes.
@@ -111,6 +117,9 @@ fn send_probes(mut connections: Vec<Connection>, channels: &[String], state: &Sh
         }
         if Instant::now() >= next_send {
             next_send += interval;
+            if state.is_paused.load(Ordering::Relaxed) {
+                continue;
+            }
             let turn = probes.len() % connections.len();
             connections[turn].queue(&format!("PRIVMSG {} :probe {}\r\n", channels[turn], probes.len()));
             probes.push(Probe { sent_at: Instant::now(), latency: None });

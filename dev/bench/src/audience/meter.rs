@@ -14,6 +14,12 @@ struct Reading {
     peak_bytes: u64,
 }
 
+impl Reading {
+    fn cpu(&self) -> Duration {
+        self.latest_cpu.saturating_sub(self.initial_cpu)
+    }
+}
+
 impl Meter {
     pub(super) fn start(pids: &[u32]) -> Self {
         let start = |&pid| {
@@ -30,7 +36,12 @@ impl Meter {
             reading.latest_cpu = cpu_time(reading.pid).unwrap_or(reading.latest_cpu);
             reading.peak_bytes = peak_memory(reading.pid).unwrap_or(reading.peak_bytes);
         }
-        self.0.iter().map(|reading| reading.latest_cpu.saturating_sub(reading.initial_cpu)).sum()
+        self.0.iter().map(Reading::cpu).sum()
+    }
+
+    /// Returns the highest CPU time that any one process had used at the last sample.
+    pub(super) fn highest_cpu(&self) -> Duration {
+        self.0.iter().map(Reading::cpu).max().unwrap_or_default()
     }
 
     /// Returns the highest resident set size that any one process had reached at the last sample.

@@ -35,6 +35,10 @@ pub(crate) struct Options {
     /// Number of chat nodes. [default: 1]
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     nodes: Option<u16>,
+    /// Add a node that gets no clients, and report its CPU time separately. It shows what a node spends on the clients
+    /// of other nodes.
+    #[arg(long, conflicts_with = "only_peers")]
+    pub(super) empty_node: bool,
     /// Comma-separated list of the layouts to compare. [default: small,ordinary,auditorium]
     #[arg(long, value_delimiter = ',')]
     layout: Vec<Layout>,
@@ -55,7 +59,7 @@ pub(crate) struct Options {
     #[arg(long, requires = "peer")]
     only_peers: bool,
     /// Comma-separated list of the phases to run. Every run starts with `join`, and the order is fixed.
-    #[arg(long, value_delimiter = ',', default_value = "join,broadcast,churn,kill,leave")]
+    #[arg(long, value_delimiter = ',', default_value = "join,idle,broadcast,churn,kill,leave")]
     phases: Vec<Phase>,
     /// Connect the clients with TLS.
     #[arg(long)]
@@ -69,6 +73,9 @@ pub(crate) struct Options {
     /// Number of messages that each client receives in the broadcast phase. [default: 10, or 3 with --size]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     broadcasts: Option<u32>,
+    /// Duration of the idle phase, in seconds.
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
+    pub(super) idle_seconds: u64,
     /// Number of clients per second that quit and return in the churn phase. At most a ninth of the clients do so.
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
     pub(super) churn_rate: u32,
@@ -106,6 +113,8 @@ pub(super) enum ClientKind {
 pub(super) enum Phase {
     /// All clients connect and join.
     Join,
+    /// No client sends a message, not even the bystander.
+    Idle,
     /// Each channel receives one message at a time. Adds the bare copy loop to the comparison, except with `--size`.
     Broadcast,
     /// Clients quit and return at a steady rate.
@@ -220,7 +229,7 @@ impl Settings {
             .iter()
             .any(|it| matches!(it.server, ServerKind::ChatNode { log: Log::Raft, .. }));
         ensure!(
-            !(has_raft && settings.nodes == 2 && settings.runs(Phase::Kill)),
+            !(has_raft && settings.all_nodes() == 2 && settings.runs(Phase::Kill)),
             "a Raft room of two nodes does not survive the phase `kill`: use three nodes, or omit it from --phases"
         );
         let survivors = settings.nodes - usize::from(settings.runs(Phase::Kill));
@@ -238,6 +247,11 @@ impl Settings {
 
     pub(super) fn runs(&self, phase: Phase) -> bool {
         self.options.phases.contains(&phase) && (phase != Phase::Kill || self.nodes > 1)
+    }
+
+    /// Returns the number of chat nodes, including the node of `--empty-node`, which is the last one.
+    pub(super) fn all_nodes(&self) -> usize {
+        self.nodes + usize::from(self.options.empty_node)
     }
 
     pub(super) fn plan(&self, layout: Layout) -> Plan {
@@ -290,6 +304,9 @@ impl fmt::Display for Settings {
         }
         if self.variants.iter().any(|variant| variant.clients == ClientKind::Web) {
             write!(f, "{} % of the web clients are visible. ", options.visible_percent)?;
+        }
+        if options.empty_node {
+            write!(f, "One additional node has no clients. ")?;
         }
         let memory = self.memory_mib.map_or("none".to_owned(), |mib| format!("{mib} MiB"));
         write!(

@@ -35,6 +35,7 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(10);
 struct Measurement {
     started_at: Instant,
     servers: Meter,
+    empty_node: Option<Meter>,
     store: Meter,
     clients: Meter,
     initial_totals: Totals,
@@ -110,11 +111,20 @@ impl<'a> Run<'a> {
         self.servers.room().context("only a chat room supports this step")
     }
 
+    fn empty_node_process_id(&mut self) -> Option<u32> {
+        let settings = &self.shared.settings;
+        let room = self.servers.room().filter(|_| settings.options.empty_node)?;
+        Some(room.nodes.process(settings.nodes).ok()?.id())
+    }
+
     fn measure_room(&mut self) -> Result<()> {
         let settings = &self.shared.settings;
         self.measure(Phase::Join, |run, _| run.connect_all())?;
         if let Some(seconds) = settings.options.hold {
             self.hold(Duration::from_secs(seconds))?;
+        }
+        if settings.runs(Phase::Idle) {
+            self.measure(Phase::Idle, Self::stay_idle)?;
         }
         if settings.runs(Phase::Broadcast) {
             self.measure(Phase::Broadcast, Self::send_broadcasts)?;
@@ -140,9 +150,11 @@ impl<'a> Run<'a> {
     /// The wall time ends with `steps`. The other metrics include the work that follows, such as read markers.
     fn measure(&mut self, phase: Phase, steps: fn(&mut Self, &mut Measurement) -> Result<()>) -> Result<()> {
         self.shared.log(&format!("{}: {}", self.results.title, value_name(&phase)));
+        let empty_node = self.empty_node_process_id();
         let mut measurement = Measurement {
             started_at: Instant::now(),
             servers: Meter::start(&self.servers.process_ids()),
+            empty_node: empty_node.map(|pid| Meter::start(&[pid])),
             store: Meter::start(
                 &self.servers.room().map_or(Ok(Vec::new()), |room| room.store_process_ids())?,
             ),
@@ -166,8 +178,14 @@ impl<'a> Run<'a> {
             (Metric::cost("nodes' CPU, s", 2), cpu),
         ];
         let present = self.members.progress().present;
+        let empty_node_cpu = measurement.empty_node.as_mut().map(|meter| meter.sample().as_secs_f64());
+        values.extend(empty_node_cpu.map(|cpu| (Metric::cost("empty node's CPU, s", 2), cpu)));
         match phase {
-            Phase::Join => values.push((Metric::count("clients that joined"), present as f64)),
+            Phase::Join => {
+                values.push((Metric::count("clients that joined"), present as f64));
+                let metric = Metric::cost("empty node's CPU per sign-in, µs", 0);
+                values.extend(empty_node_cpu.map(|cpu| (metric, cpu * 1e6 / present.max(1) as f64)));
+            }
             Phase::Broadcast => {
                 values.push((
                     CPU_PER_DELIVERY,
@@ -178,7 +196,7 @@ impl<'a> Run<'a> {
                 (Metric::count("`RESUME GAP` lines"), increase(|totals| totals.gaps)),
                 (Metric::count("messages read from history"), increase(|totals| totals.recovered)),
             ]),
-            Phase::Kill | Phase::Churn | Phase::Leave => {}
+            Phase::Idle | Phase::Kill | Phase::Churn | Phase::Leave => {}
         }
         values.append(&mut measurement.values);
         values.push((Metric::cost("received, MB", 1), increase(|totals| totals.received_bytes) / 1e6));
@@ -220,12 +238,39 @@ impl<'a> Run<'a> {
         let address = self.room()?.web_address;
         let channel = &self.plan.channels(0)[0];
         println!("- The room stays up for {duration:?}. Join {channel} as a guest at http://{address}/");
+        self.supervise_for(duration)
+    }
+
+    /// Waits for `duration`. Fails if a process exits meanwhile.
+    fn supervise_for(&mut self, duration: Duration) -> Result<()> {
         let end = Instant::now() + duration;
         while Instant::now() < end {
             self.check_processes()?;
             sleep(SUPERVISION_INTERVAL);
         }
         Ok(())
+    }
+
+    fn stay_idle(&mut self, measurement: &mut Measurement) -> Result<()> {
+        self.set_bystander_paused(true);
+        self.supervise_for(Duration::from_secs(self.shared.settings.options.idle_seconds))?;
+        let seconds = measurement.started_at.elapsed().as_secs_f64();
+        let percent_of_core = |meter: &mut Meter| {
+            meter.sample();
+            100.0 * meter.highest_cpu().as_secs_f64() / seconds
+        };
+        let busiest = percent_of_core(&mut measurement.servers);
+        measurement.values.push((Metric::cost("busiest node, % of a core", 2), busiest));
+        let empty = measurement.empty_node.as_mut().map(percent_of_core);
+        measurement.values.extend(empty.map(|percent| (Metric::cost("empty node, % of a core", 2), percent)));
+        self.set_bystander_paused(false);
+        Ok(())
+    }
+
+    fn set_bystander_paused(&self, is_paused: bool) {
+        if let Some(bystander) = &self.bystander {
+            bystander.set_paused(is_paused);
+        }
     }
 
     fn send_broadcasts(&mut self, measurement: &mut Measurement) -> Result<()> {

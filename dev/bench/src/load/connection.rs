@@ -43,7 +43,12 @@ impl Connection {
     /// Starts to connect one of many clients, without blocking. `client_index` determines the loopback address that
     /// the client connects from.
     pub(crate) fn start_as_client(client_index: usize, server: SocketAddr) -> io::Result<Self> {
-        let offset = u32::try_from(client_index / CLIENTS_PER_ADDRESS).unwrap_or_default();
+        Self::start_from_address(client_index / CLIENTS_PER_ADDRESS, server)
+    }
+
+    /// Starts to connect from the loopback address with this index, without blocking.
+    pub(crate) fn start_from_address(address_index: usize, server: SocketAddr) -> io::Result<Self> {
+        let offset = u32::try_from(address_index).unwrap_or_default();
         let source = Ipv4Addr::from_bits(Ipv4Addr::new(127, 0, 1, 1).to_bits() + offset);
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
         socket.set_nonblocking(true)?;

@@ -52,3 +52,10 @@ fn audience_delivers_in_small_and_large_channels() {
         [1, 1]
     );
 }
+
+#[test]
+fn audience_measures_a_node_without_clients() {
+    let arguments = "audience --clients 40 --layout small --empty-node --phases idle --idle-seconds 1";
+    let rows = ["join | empty node's CPU per sign-in", "idle | empty node, % of a core"];
+    assert_eq!(count_table_rows(arguments, rows), [1, 1]);
+}

@@ -340,7 +340,11 @@ impl EventLoop {
             client.member.on_timer(&mut self.cx);
         }
         match client.state {
-            State::Returning(at) if at <= self.cx.now => self.enqueue(slot),
+            // Behind a long queue of new clients, the session would expire before the client resumes it.
+            State::Returning(at) if at <= self.cx.now => {
+                client.state = State::Queued;
+                self.queue.push_front(slot);
+            }
             State::Churning(at) if at <= self.cx.now => {
                 client.state = State::Quitting { returns: true };
                 self.cx.out.push_str("QUIT\r\n");

@@ -69,15 +69,15 @@ impl ChatRoom {
         let store = log.start_store();
         let mut nodes = match &store {
             Some((kind, server)) => {
-                let room = Room::new_stateless(&program, *kind, settings.nodes, SHARDS)?;
-                (0..settings.nodes).try_for_each(|node| room.write_store_url(node, &server.url()))?;
+                let room = Room::new_stateless(&program, *kind, settings.all_nodes(), SHARDS)?;
+                (0..settings.all_nodes()).try_for_each(|node| room.write_store_url(node, &server.url()))?;
                 room
             }
-            None => Room::new_stateful(&program, settings.nodes, SHARDS)?,
+            None => Room::new_stateful(&program, settings.all_nodes(), SHARDS)?,
         };
         nodes.config = NodeConfig { workers: workers.into(), ..NodeConfig::default() };
         nodes.max_connections = settings.max_connections;
-        nodes.tolerated_failures = Some(if settings.nodes < 3 { 0 } else { DEFAULT_TOLERATED });
+        nodes.tolerated_failures = Some(if settings.all_nodes() < 3 { 0 } else { DEFAULT_TOLERATED });
         nodes.chat.history = settings.history.clone();
         let store = store.map(|(_, server)| server);
         let mut room =

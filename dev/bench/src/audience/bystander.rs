@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -33,6 +33,7 @@ struct Probe {
 #[derive(Default)]
 struct SharedState {
     probes: Mutex<Vec<Probe>>,
+    reconnect_count: AtomicUsize,
     is_paused: AtomicBool,
     should_stop: AtomicBool,
 }
@@ -50,18 +51,29 @@ pub(super) struct Bystander {
 }
 
 impl Bystander {
-    /// Connects one client for each of `channels`. The clients take turns to send.
-    pub(super) fn start(server: SocketAddr, channels: Vec<String>) -> Result<Self> {
-        let join = |(index, channel): (usize, &String)| {
-            irc::join(server, &format!("aside{index}"), channel, Echo::On)
-        };
-        let connections = channels.iter().enumerate().map(join).collect::<Result<Vec<_>>>()?;
+    /// Connects one client for each of `channels` to the first of `servers`. The clients take turns to send.
+    ///
+    /// If they lose a connection, for example because their node has stalled, they move to the next server.
+    pub(super) fn start(servers: Vec<SocketAddr>, channels: Vec<String>) -> Result<Self> {
+        let mut connections = connect(&servers, &channels, 0)?;
         let state = Arc::new(SharedState::default());
         let thread = thread::spawn({
             let state = Arc::clone(&state);
-            move || send_probes(connections, &channels, &state)
+            move || {
+                while let Err(error) = send_probes(connections, &channels, &state) {
+                    let attempt = state.reconnect_count.fetch_add(1, Ordering::Relaxed) + 1;
+                    connections = connect(&servers, &channels, attempt)
+                        .with_context(|| format!("cannot reconnect after this error: {error:#}"))?;
+                }
+                Ok(())
+            }
         });
         Ok(Self { state, thread: Some(thread) })
+    }
+
+    /// Returns how often the clients have reconnected.
+    pub(super) fn reconnect_count(&self) -> usize {
+        self.state.reconnect_count.load(Ordering::Relaxed)
     }
 
     /// Stops or resumes sending messages.
@@ -95,9 +107,24 @@ impl Drop for Bystander {
     }
 }
 
+/// Connects one client for each of `channels`. Each `attempt` uses the next server, and new nicks.
+fn connect(servers: &[SocketAddr], channels: &[String], attempt: usize) -> Result<Vec<Connection>> {
+    let server = servers[attempt % servers.len()];
+    let join = |(index, channel): (usize, &String)| {
+        irc::join(server, &format!("aside{attempt}-{index}"), channel, Echo::On)
+    };
+    channels.iter().enumerate().map(join).collect()
+}
+
+/// Sends messages until the bystander is dropped, or a connection fails.
+///
+/// Messages without an echo from an earlier connection are sent again. Their latency includes the reconnect.
 fn send_probes(mut connections: Vec<Connection>, channels: &[String], state: &SharedState) -> Result<()> {
     let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(connections.len()));
     connections.iter().enumerate().try_for_each(|(token, connection)| connection.register(&poll, token))?;
+    for (number, _) in state.probes().iter().enumerate().filter(|(_, probe)| probe.latency.is_none()) {
+        send_probe(&mut connections, channels, number)?;
+    }
     let interval = SEND_INTERVAL / u32::try_from(connections.len())?;
     let (mut buffer, mut next_send) = ([0; 4_096], Instant::now());
     while !state.should_stop.load(Ordering::Relaxed) {
@@ -120,11 +147,15 @@ fn send_probes(mut connections: Vec<Connection>, channels: &[String], state: &Sh
             if state.is_paused.load(Ordering::Relaxed) {
                 continue;
             }
-            let turn = probes.len() % connections.len();
-            connections[turn].queue(&format!("PRIVMSG {} :probe {}\r\n", channels[turn], probes.len()));
             probes.push(Probe { sent_at: Instant::now(), latency: None });
-            connections[turn].flush()?;
+            send_probe(&mut connections, channels, probes.len() - 1)?;
         }
     }
     Ok(())
+}
+
+fn send_probe(connections: &mut [Connection], channels: &[String], number: usize) -> Result<()> {
+    let turn = number % connections.len();
+    connections[turn].queue(&format!("PRIVMSG {} :probe {number}\r\n", channels[turn]));
+    Ok(connections[turn].flush()?)
 }

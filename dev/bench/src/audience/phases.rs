@@ -39,6 +39,7 @@ struct Measurement {
     store: Meter,
     clients: Meter,
     initial_totals: Totals,
+    initial_bystander_reconnects: usize,
     /// The metrics that are specific to the phase.
     values: Vec<(Metric, f64)>,
 }
@@ -75,8 +76,12 @@ impl<'a> Run<'a> {
             max_in_flight: servers.max_in_flight().min(shared.settings.options.in_flight as usize),
             clients: 0..plan.clients,
         })?;
-        let start_bystander = |address| Bystander::start(address, channel_in_each_shard("#aside", SHARDS));
-        let bystander = servers.room().map(|room| start_bystander(room.nodes.irc_address(0))).transpose()?;
+        let start_bystander = |room: &mut ChatRoom| {
+            let survivors = (0..plan.nodes).filter(|node| Some(*node) != plan.killed_node());
+            let addresses = survivors.map(|node| room.nodes.irc_address(node)).collect();
+            Bystander::start(addresses, channel_in_each_shard("#aside", SHARDS))
+        };
+        let bystander = servers.room().map(start_bystander).transpose()?;
         let next_broadcast_at = Instant::now();
         Ok(Self {
             shared,
@@ -160,6 +165,7 @@ impl<'a> Run<'a> {
             ),
             clients: Meter::start(&self.members.process_ids()),
             initial_totals: self.members.totals(),
+            initial_bystander_reconnects: self.bystander_reconnects(),
             values: Vec::new(),
         };
         let outcome = steps(self, &mut measurement);
@@ -214,6 +220,10 @@ impl<'a> Run<'a> {
         if let Ok(Some(p99)) = p99 {
             values.push((Metric::cost("bystander's p99, ms", 0), p99.as_secs_f64() * 1e3));
         }
+        let reconnects = self.bystander_reconnects() - measurement.initial_bystander_reconnects;
+        if reconnects > 0 {
+            values.push((Metric::count("bystander's reconnects"), reconnects as f64));
+        }
         let problems = [
             (Metric::count("broken connections"), increase(|totals| totals.broken_connections)),
             (Metric::count("rejected commands"), increase(|totals| totals.rejected_commands)),
@@ -265,6 +275,10 @@ impl<'a> Run<'a> {
         measurement.values.extend(empty.map(|percent| (Metric::cost("empty node, % of a core", 2), percent)));
         self.set_bystander_paused(false);
         Ok(())
+    }
+
+    fn bystander_reconnects(&self) -> usize {
+        self.bystander.as_ref().map_or(0, Bystander::reconnect_count)
     }
 
     fn set_bystander_paused(&self, is_paused: bool) {

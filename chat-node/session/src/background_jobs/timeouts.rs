@@ -17,8 +17,8 @@ use crate::{
     types::Now,
 };
 
-/// Maximum number of sessions that expire per second. A crowd that has lost its connections at once would otherwise fill
-/// the log ahead of other users' messages.
+/// Maximum number of sessions that expire in one run of the job, which runs once a second. A crowd that has lost its
+/// connections at once would otherwise fill the log ahead of other users' messages.
 const MAX_EXPIRIES_PER_RUN: usize = 1_024;
 
 impl BackgroundJobs {

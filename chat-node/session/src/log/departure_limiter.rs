@@ -16,8 +16,8 @@ use chat_state::{
 
 use crate::types::Now;
 
-/// Maximum number of departures in flight. A node applies this many in a few milliseconds, and they are enough to share
-/// the cost of an entry.
+/// Maximum number of departures in flight. A node applies this many in a few milliseconds, and the batch is large
+/// enough to amortize the cost of a log entry.
 const MAX_DEPARTURES_IN_FLIGHT: usize = 128;
 
 /// Time after which a departure no longer counts as in flight, so that a lost request cannot block the queue.
@@ -39,17 +39,21 @@ struct Departure {
 }
 
 impl Departure {
-    /// Returns the departure that `request` proposes if it is sent `now`.
+    /// Returns the departure that `request` proposes if it is sent `now`, unless the departure is exempt from the limit.
     ///
-    /// A client that was asked to reconnect does not count. The node sends these clients away at a limited rate.
-    fn from_request(request: &Request, now: Now) -> Option<Self> {
+    /// Two kinds of departure are exempt:
+    /// - The client is expected to resume soon, because it was asked to reconnect or was already resuming.
+    /// - The account is always on. Its playback starts at the departure, and would omit the messages that overtook it.
+    fn from_request(request: &Request, directory: &Directory, now: Now) -> Option<Self> {
         let Command::Directory(command) = &request.command else { return None };
         let DirectoryAction::Disconnect { session, generation, action, .. } = DirectoryAction::from(command)
         else {
             return None;
         };
-        let departure = Self { session, generation, sent_ms: now.monotonic_ms };
-        (action != DisconnectAction::DetachForRelocation).then_some(departure)
+        let account = directory.session(session).and_then(|session| directory.account_of(session.user));
+        let is_always_on = account.is_some_and(|account| account.is_always_on);
+        let is_exempt = action == DisconnectAction::DetachForRelocation || is_always_on;
+        (!is_exempt).then_some(Self { session, generation, sent_ms: now.monotonic_ms })
     }
 
     fn is_in_flight(&self, directory: &Directory, now: Now) -> bool {
@@ -73,13 +77,14 @@ impl DepartureLimiter {
         let free_slots = MAX_DEPARTURES_IN_FLIGHT - self.in_flight.len();
         let released = self.waiting.drain(..free_slots.min(self.waiting.len()));
         requests.splice(..0, released.map(|request| (ShardId::DIRECTORY, request)));
-        let excess = requests.extract_if(.., |(_, request)| match Departure::from_request(request, now) {
-            Some(_) if self.in_flight.len() == MAX_DEPARTURES_IN_FLIGHT => true,
-            departure => {
-                self.in_flight.extend(departure);
-                false
-            }
-        });
+        let excess =
+            requests.extract_if(.., |(_, request)| match Departure::from_request(request, directory, now) {
+                Some(_) if self.in_flight.len() == MAX_DEPARTURES_IN_FLIGHT => true,
+                departure => {
+                    self.in_flight.extend(departure);
+                    false
+                }
+            });
         self.waiting.extend(excess.map(|(_, request)| request));
     }
 

@@ -58,12 +58,12 @@ impl ProposalQueue {
         false
     }
 
-    /// Removes and returns the requests that are due. A node that `is_stopping` holds back no departures, because they
-    /// would be lost.
-    pub(crate) fn take_due(&mut self, room: &RoomView, is_stopping: bool) -> Vec<(ShardId, Request)> {
+    /// Removes and returns the requests that are due. While the node drains, all departures are released, because
+    /// they would otherwise be lost.
+    pub(crate) fn take_due(&mut self, room: &RoomView, is_draining: bool) -> Vec<(ShardId, Request)> {
         let mut requests = mem::take(&mut self.requests);
         self.sign_in_batcher.hold_and_release(room, &mut requests);
-        if is_stopping {
+        if is_draining {
             self.departure_limiter.release_all(&mut requests);
         } else {
             self.departure_limiter.hold_and_release(&mut requests, room.replicas.directory(), room.now);

@@ -3,7 +3,7 @@
 //! A sign-in takes several small proposals, one after the other. Appending an entry and waking every node for it costs
 //! far more than applying a proposal. While many clients sign in at once, their proposals to the directory shard
 //! therefore wait in a batch, and share one entry. The joins that follow become ready at the same time, and so share
-//! their entries too. Clients that signed in earlier, and clients that resume, are never delayed.
+//! their entries too. Sessions older than [`MAX_SIGN_IN_AGE_MS`], and clients that resume, are never delayed.
 //!
 //! The requests of other clients overtake the batch. A client's own commands stay in order, because its next command
 //! runs only after its waiting request has completed. If the connection closes meanwhile, the directory shard may

@@ -77,7 +77,7 @@ impl PendingNotifications {
                 self.hint_added.notified().await;
             }
         };
-        // Readers that want every entry then get it as late as the readers that wait for hints.
+        // The longest delay equals the polling interval of readers that wait for hints.
         let _ = timeout(HINT_TIMEOUT, becomes_urgent).await;
         let mut state = self.state();
         state.is_sending = state.pending.is_some();

@@ -1,6 +1,6 @@
 //! Tests that a crowd which leaves at once does not fill the log ahead of other clients' requests.
 
-use chat_session::ConnectionId;
+use chat_session::{ConnectionId, Framing};
 
 use super::{connect, new_room, receive, start_registration};
 use crate::harness::room::Room;
@@ -8,10 +8,14 @@ use crate::harness::room::Room;
 const CROWD_SIZE: usize = 600;
 
 /// Pauses the directory shard's log, and lets a crowd leave. Half of the crowd quits, and half loses its connection.
-/// Returns the room, and a client that stays.
+/// Returns the room, and an always-on user who stays.
 fn room_that_a_crowd_leaves() -> (Room, ConnectionId) {
     let mut room = new_room();
-    let bystander = room.register("bystander", "192.0.2.1");
+    room.manage_account("bystander", Some("correct-horse"));
+    let bystander = room.connect("192.0.2.1", Framing::Tcp, false);
+    let sign_in =
+        ["PASS bystander:correct-horse", "NICK bystander", "USER u 0 * :User", "NS SET ALWAYS-ON ON"];
+    room.run(bystander, &sign_in);
     let mut crowd = Vec::new();
     for number in 0..CROWD_SIZE {
         let id = connect(&mut room, number);
@@ -40,6 +44,15 @@ fn other_requests_overtake_most_of_a_crowd_that_leaves() {
     assert!(room.run(bystander, &[]).contains(" NICK "));
     assert_eq!(room.worker.directory().user_count(), 1);
     assert_eq!(room.worker.directory().closing().count(), 0);
+}
+
+/// Messages that overtook this departure would be missing from the user's playback.
+#[test]
+fn the_departure_of_an_always_on_user_does_not_wait() {
+    let (mut room, bystander) = room_that_a_crowd_leaves();
+    let departures = room.waiting_requests();
+    room.disconnect(bystander);
+    assert_eq!(room.waiting_requests(), departures + 1);
 }
 
 #[test]

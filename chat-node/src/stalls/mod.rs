@@ -23,13 +23,19 @@ use self::{
 };
 use crate::{
     admin::shared_state::{Phase, SharedState},
-    worker::pool::{WorkerCommand, WorkerPool},
+    worker::{
+        pool::{WorkerCommand, WorkerPool},
+        stats::WorkerStats,
+    },
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The lag at which a node may have stalled. A node reports any lag to its peers, so a node that is only a
 /// little slower than they are stays in service.
 const STALL_LAG: Duration = Duration::from_millis(2_500);
+/// The lag at which workers that still apply entries may have stalled. When all nodes are short of CPU, one of them can
+/// fall several seconds behind and recover. Its clients would overload the other nodes in turn.
+const ADVANCING_WORKERS_STALL_LAG: Duration = Duration::from_secs(8);
 /// The CPU usage at which lagging workers indicate load instead of a fault. That load would follow the clients.
 const BUSY_CPU_MILLICORES: u32 = 500;
 /// The age of an unfinished write at which the disk is reported as the cause of a stall.
@@ -99,6 +105,7 @@ pub(crate) async fn monitor(shared_state: Arc<SharedState>) {
 struct HealthMeter {
     reader: LagMeter,
     workers: LagMeter,
+    worker_progress: WorkerProgress,
     finished_heartbeats: u64,
     /// When `finished_heartbeats` last changed, or `None` if the log has sent no heartbeat.
     last_heartbeat_at: Option<Duration>,
@@ -113,6 +120,9 @@ impl HealthMeter {
         let reader_lag = self.reader.check(reader_streams, now);
         let worker_lag = self.workers.check(&worker_streams(&shared_state.worker_pool, &log), now);
         let lag = reader_lag + worker_lag;
+        let applied =
+            shared_state.worker_pool.workers().iter().map(|worker| applied_entry_count(&worker.stats));
+        let worker_stall_lag = self.worker_progress.stall_lag(applied.collect());
         if self.finished_heartbeats != log.finished_heartbeats {
             self.finished_heartbeats = log.finished_heartbeats;
             self.last_heartbeat_at = Some(now);
@@ -135,11 +145,32 @@ impl HealthMeter {
             }
             None if has_late_heartbeats => return Health::Stuck(StallCause::LateHeartbeats),
             _ if reader_lag >= STALL_LAG => StallCause::SlowReader,
-            _ if lag >= STALL_LAG && !is_busy => StallCause::SlowWorkers,
+            _ if lag >= worker_stall_lag && !is_busy => StallCause::SlowWorkers,
             _ => return Health::Lagging,
         };
         Health::Stuck(if self.has_slow_disk { StallCause::SlowDisk } else { cause })
     }
+}
+
+/// Tells workers that are slow from workers that have stopped applying entries.
+#[derive(Default)]
+struct WorkerProgress {
+    /// Number of entries that each worker had applied at the previous check.
+    applied_counts: Vec<u64>,
+}
+
+impl WorkerProgress {
+    /// Records how many entries each worker has applied, and returns the lag at which the workers may have stalled.
+    fn stall_lag(&mut self, applied_counts: Vec<u64>) -> Duration {
+        let have_all_advanced =
+            applied_counts.iter().zip(&self.applied_counts).all(|(now, before)| now > before);
+        self.applied_counts = applied_counts;
+        if have_all_advanced { ADVANCING_WORKERS_STALL_LAG } else { STALL_LAG }
+    }
+}
+
+fn applied_entry_count(stats: &WorkerStats) -> u64 {
+    stats.applied_indexes().iter().map(|index| index.0).sum()
 }
 
 /// Returns the progress of each worker in each shard, relative to the entries that the node has read.
@@ -151,4 +182,26 @@ fn worker_streams(pool: &WorkerPool, log: &LogStatus) -> Vec<StreamProgress> {
         }
     }
     streams
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_may_lag_longer_only_while_all_of_them_apply_entries() {
+        let mut progress = WorkerProgress::default();
+        progress.stall_lag(vec![10, 10]);
+        assert_eq!(progress.stall_lag(vec![11, 50]), ADVANCING_WORKERS_STALL_LAG);
+        assert_eq!(progress.stall_lag(vec![11, 90]), STALL_LAG);
+        assert_eq!(progress.stall_lag(vec![12, 91]), ADVANCING_WORKERS_STALL_LAG);
+    }
+
+    #[test]
+    fn the_lag_meter_can_reach_the_longest_stall_lag() {
+        let mut meter = LagMeter::default();
+        let behind = [StreamProgress { offset: 0, end: 1 }];
+        let longest = (0..60).map(|check| meter.check(&behind, CHECK_INTERVAL * check)).max();
+        assert!(longest > Some(ADVANCING_WORKERS_STALL_LAG));
+    }
 }

@@ -450,9 +450,10 @@ impl WorkerThread {
 
     fn process_deliveries(&mut self, now: Now) -> Result<(), WorkerError> {
         self.has_pending_deliveries = true;
+        let started_at = Instant::now();
         for count in 0..MAX_DELIVERIES_PER_ITERATION {
             // A worker that is starved of CPU may have used up its time already, but must still make progress.
-            if count > 0 && self.iteration_started_at.elapsed() > DELIVERY_TIME_BUDGET {
+            if count > 0 && started_at.elapsed() > DELIVERY_TIME_BUDGET {
                 break;
             }
             let waker = self.waker.clone();

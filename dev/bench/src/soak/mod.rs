@@ -22,7 +22,7 @@ use serde_json::json;
 
 use self::{
     guests::Guests,
-    usage::{NodeUsage, PERIODS, find_growth},
+    usage::{NodeUsage, PERIODS, Period, find_growth},
 };
 use crate::{load::channel_in_each_shard, room::Room};
 
@@ -53,23 +53,23 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     println!(
         "{NODES} Raft nodes for {minutes} minutes. {rate} guests per second connect, write and leave. Messages are \
          retained for {retention_seconds} s, and all other settings have their defaults.\n\n\
-         Each cell has the peak of each node in that period. Memory excludes the executable.\n\n\
+         Each cell has the lowest and highest usage of each node in that period. Memory excludes the executable.\n\n\
          | until minute | sessions so far | memory, MiB | file descriptors | disk, MiB |\n|---|---|---|---|---|"
     );
     let started_at = Instant::now();
     let period = Duration::from_secs(60) * minutes / PERIODS;
-    let mut peaks_by_period = Vec::new();
+    let mut periods = Vec::new();
     for elapsed in (1..=PERIODS).map(|number| period * number) {
-        let peaks = run_until(started_at + elapsed, rate, &mut room, &mut guests)
+        let samples = run_until(started_at + elapsed, rate, &mut room, &mut guests)
             .with_context(|| format!("the nodes' files are in {}", room.keep_directory().display()))?;
         let detached = room.status(0).context("the first node does not report its status")?.detached;
         ensure!(detached > 0, "no session is detached, so the run does not test the expiry of sessions");
         let minute = elapsed.as_secs_f64() / 60.0;
-        println!("| {minute:.1} | {} | {} |", guests.session_count(), usage::format_cells(&peaks));
-        peaks_by_period.push(peaks);
+        println!("| {minute:.1} | {} | {} |", guests.session_count(), usage::format_cells(&samples));
+        periods.push(samples);
     }
     room.check_no_panic()?;
-    let growth = find_growth(&peaks_by_period);
+    let growth = find_growth(&periods);
     ensure!(growth.is_empty(), "the usage did not level off:\n{}", growth.join("\n"));
     println!("\nMemory, file descriptors and disk space leveled off on every node.");
     Ok(())
@@ -86,24 +86,24 @@ fn start_room(options: &Options, channels: &[String]) -> Result<Room> {
     Ok(room)
 }
 
-/// Replaces `rate` guests per second until `end`, and returns the peak usage of each node.
-fn run_until(end: Instant, rate: u32, room: &mut Room, guests: &mut Guests) -> Result<Vec<NodeUsage>> {
-    let mut peaks = vec![NodeUsage::default(); NODES];
+/// Replaces `rate` guests per second until `end`, and returns the samples of the nodes' usage.
+fn run_until(end: Instant, rate: u32, room: &mut Room, guests: &mut Guests) -> Result<Period> {
+    let mut samples = vec![Vec::new(); NODES];
     let mut next_guest_at = Instant::now();
     let mut next_sample_at = Instant::now();
     while Instant::now() < end {
         guests.replace_oldest()?;
         if Instant::now() >= next_sample_at {
             next_sample_at = Instant::now() + SAMPLE_INTERVAL;
-            for (node, peak) in peaks.iter_mut().enumerate() {
+            for (node, node_samples) in samples.iter_mut().enumerate() {
                 if let Some(status) = room.exit_status(node) {
                     bail!("{} exited with {status}", room.name(node));
                 }
-                *peak = peak.max(NodeUsage::read(room.process(node)?.id(), &room.data_dir(node))?);
+                node_samples.push(NodeUsage::read(room.process(node)?.id(), &room.data_dir(node))?);
             }
         }
         next_guest_at += Duration::from_secs(1) / rate;
         sleep(next_guest_at.saturating_duration_since(Instant::now()));
     }
-    Ok(peaks)
+    Ok(samples)
 }

@@ -8,13 +8,12 @@ use crate::process::{anonymous_memory, open_descriptor_count};
 
 /// Number of periods into which a run is divided. It is a multiple of three, because thirds are compared.
 pub(super) const PERIODS: u32 = 12;
-/// Factor by which a peak in the last third of a run may exceed the peak in the middle third. Peaks vary, because the
-/// shards take their snapshots at different times.
+/// Factor by which the usage in the last third of a run may exceed the earlier usage.
 const MAX_GROWTH_FACTOR: f64 = 1.1;
 
 const MIB: f64 = (1 << 20) as f64;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct NodeUsage {
     memory_mib: f64,
     descriptors: f64,
@@ -41,15 +40,6 @@ impl NodeUsage {
             disk_mib: allocated_bytes(data_directory) as f64 / MIB,
         })
     }
-
-    /// Returns the higher usage of each resource.
-    pub(super) fn max(self, other: Self) -> Self {
-        Self {
-            memory_mib: self.memory_mib.max(other.memory_mib),
-            descriptors: self.descriptors.max(other.descriptors),
-            disk_mib: self.disk_mib.max(other.disk_mib),
-        }
-    }
 }
 
 /// Returns the disk space of a directory tree. Files that the node deletes meanwhile count as empty.
@@ -59,29 +49,44 @@ fn allocated_bytes(path: &Path) -> u64 {
     own_bytes + children.map(|child| allocated_bytes(&child.path())).sum::<u64>()
 }
 
-/// Formats one table cell for each resource, with the values of all nodes.
-pub(super) fn format_cells(nodes: &[NodeUsage]) -> String {
-    let cell = |Resource { value, .. }| {
-        nodes.iter().map(|usage| format!("{:.0}", value(usage))).collect::<Vec<_>>().join(", ")
+/// The samples of one period, indexed by node.
+pub(super) type Period = Vec<Vec<NodeUsage>>;
+
+/// Returns the lowest and the highest usage of `resource` on `node` in `periods`.
+fn range(periods: &[Period], node: usize, resource: &Resource) -> (f64, f64) {
+    let values = periods.iter().flat_map(|period| &period[node]).map(resource.value);
+    values.fold((f64::INFINITY, 0.0), |(lowest, highest), value| (lowest.min(value), highest.max(value)))
+}
+
+/// Formats one table cell for each resource, with the range of each node.
+pub(super) fn format_cells(period: &Period) -> String {
+    let cell = |resource| {
+        let ranges = (0..period.len()).map(|node| range(std::slice::from_ref(period), node, &resource));
+        ranges.map(|(lowest, highest)| format!("{lowest:.0}–{highest:.0}")).collect::<Vec<_>>().join(", ")
     };
     RESOURCES.map(cell).join(" | ")
 }
 
-/// Describes each resource of each node that still grew in the last third of a run. The first third is the warm-up.
+/// Describes each resource of each node that still grew in the last third of a run.
 ///
-/// `peaks_by_period` is indexed by period, and then by node.
-pub(super) fn find_growth(peaks_by_period: &[Vec<NodeUsage>]) -> Vec<String> {
-    let third = peaks_by_period.len() / 3;
-    let (middle, last) = peaks_by_period[third..].split_at(third);
+/// Snapshots make the usage a sawtooth with irregular peaks, so a small leak shows only in the troughs. The troughs of
+/// the first third are ignored, because the buffers are still filling.
+pub(super) fn find_growth(periods: &[Period]) -> Vec<String> {
+    let third = periods.len() / 3;
+    let (earlier, last) = periods.split_at(2 * third);
     let mut growth = Vec::new();
-    for node in 0..peaks_by_period[0].len() {
-        for Resource { name, value } in RESOURCES {
-            let peak = |periods: &[Vec<NodeUsage>]| {
-                periods.iter().map(|nodes| value(&nodes[node])).fold(0.0, f64::max)
-            };
-            let (before, after) = (peak(middle), peak(last));
-            if after > before * MAX_GROWTH_FACTOR {
-                growth.push(format!("node {node} grew from {before:.0} to {after:.0} {name}"));
+    for node in 0..periods[0].len() {
+        for resource in &RESOURCES {
+            let (earlier_trough, _) = range(&earlier[third..], node, resource);
+            let (_, earlier_peak) = range(earlier, node, resource);
+            let (trough, peak) = range(last, node, resource);
+            for (kind, before, after) in [("trough", earlier_trough, trough), ("peak", earlier_peak, peak)] {
+                if after > before * MAX_GROWTH_FACTOR {
+                    growth.push(format!(
+                        "node {node}: the {kind} grew from {before:.0} to {after:.0} {}",
+                        resource.name
+                    ));
+                }
             }
         }
     }
@@ -92,16 +97,25 @@ pub(super) fn find_growth(peaks_by_period: &[Vec<NodeUsage>]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn growth_of_disk(disk_mib: impl Fn(u32) -> u32) -> Vec<String> {
+    /// Returns the growth in a run in which `disk_mib` gives the second node's trough and peak in each period.
+    fn growth_of_disk(disk_mib: impl Fn(u32) -> [u32; 2]) -> Vec<String> {
         let steady = NodeUsage { memory_mib: 30.0, descriptors: 40.0, disk_mib: 100.0 };
-        let nodes = |period| vec![steady, NodeUsage { disk_mib: disk_mib(period).into(), ..steady }];
+        let samples = |period| disk_mib(period).map(|mib| NodeUsage { disk_mib: mib.into(), ..steady });
+        let nodes = |period| vec![vec![steady], samples(period).to_vec()];
         find_growth(&(0..PERIODS).map(nodes).collect::<Vec<_>>())
     }
 
     #[test]
-    fn a_steady_leak_is_reported_but_not_a_warm_up_or_a_sawtooth() {
-        assert_eq!(growth_of_disk(|period| 100 + 5 * period), ["node 1 grew from 135 to 155 MiB on disk"]);
-        assert!(growth_of_disk(|period| 20 * period.min(5)).is_empty());
-        assert!(growth_of_disk(|period| 100 + 50 * (period % 3)).is_empty());
+    fn rising_troughs_and_peaks_are_reported() {
+        let troughs = growth_of_disk(|period| [100 + 5 * period, 300]);
+        assert_eq!(troughs, ["node 1: the trough grew from 120 to 140 MiB on disk"]);
+        let peaks = growth_of_disk(|period| [100, 100 + 5 * period]);
+        assert_eq!(peaks, ["node 1: the peak grew from 135 to 155 MiB on disk"]);
+    }
+
+    #[test]
+    fn a_warm_up_and_irregular_peaks_are_no_growth() {
+        assert!(growth_of_disk(|period| [20 * period.min(4); 2]).is_empty());
+        assert!(growth_of_disk(|period| [100, if period % 8 == 1 { 200 } else { 150 }]).is_empty());
     }
 }

@@ -36,7 +36,7 @@ struct Arguments {
     /// Path of the `xtask` binary.
     #[arg(long, default_value = "target/debug/xtask")]
     xtask: PathBuf,
-    /// Source checkout of the latest release. Its operator binary must already be built in `target/debug`.
+    /// Source checkout of the latest release. Its operator and chat node must already be built in `target/debug`.
     #[arg(long, value_name = "DIR")]
     last_release: Option<PathBuf>,
     /// Number of Kubernetes nodes.

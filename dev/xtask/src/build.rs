@@ -17,11 +17,11 @@ use crate::{
 /// Target triple of the binaries that run in the development cluster.
 pub(crate) const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// Git commit of release 0.5.0, which is the target of the rollback in `cargo xtask test --full bad-week`.
+/// Git commit of release 0.6.0, which is the target of the rollback in `cargo xtask test --full bad-week`.
 ///
 /// This must be the latest release in which both the feature level and the CRD are older than in the current
 /// sources.
-const ROLLBACK_RELEASE: &str = "a0c61b42";
+const ROLLBACK_RELEASE: &str = "0bac5383";
 
 /// Cargo arguments that select all libraries, binaries and integration tests, including those with `test = false`.
 ///
@@ -91,11 +91,11 @@ impl Binaries {
     }
 }
 
-/// Builds the older operator that the rollback tests use, from the commit [`ROLLBACK_RELEASE`].
+/// Builds the older operator and chat node that the upgrade and rollback tests use, from the commit [`ROLLBACK_RELEASE`].
 ///
 /// Returns the directory into which that commit was extracted.
 pub(crate) fn build_rollback_release() -> Result<PathBuf> {
-    let sources = target_dir().join("last-release");
+    let sources = target_dir().join(format!("release-{ROLLBACK_RELEASE}"));
     let archive = sources.with_extension("tar");
     fs::create_dir_all(&sources)?;
     let export = Cmd::new("git").args(["archive", ROLLBACK_RELEASE, "--output"]).args([&archive]).run();
@@ -107,8 +107,9 @@ pub(crate) fn build_rollback_release() -> Result<PathBuf> {
         .args(["--directory"])
         .args([&sources])
         .run()?;
+    let build = Cmd::cargo().args(["build", "--quiet", "--locked"]);
     let build =
-        Cmd::cargo().args(["build", "--quiet", "--locked", "--package", "operator", "--bin", "operator"]);
+        build.args(["--package=operator", "--bin=operator", "--package=chat-node", "--bin=chat-node"]);
     let build = build.args(["--manifest-path"]).args([sources.join("Cargo.toml")]);
     build.env("CARGO_TARGET_DIR", sources.join("target")).env("CARGO_PROFILE_DEV_DEBUG", "false").run()?;
     Ok(sources)

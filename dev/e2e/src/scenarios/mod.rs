@@ -73,8 +73,8 @@ pub struct Binaries {
     pub valkey_server: PathBuf,
     /// Path of the `xtask` binary, which implements the project's development commands.
     pub xtask: PathBuf,
-    /// Source directory of the older release that the rollback test uses. Its operator binary must already be
-    /// built in `target/debug`.
+    /// Source directory of the older release that the rollback test uses. Its operator and chat node must already
+    /// be built in `target/debug`.
     pub last_release: Option<PathBuf>,
 }
 
@@ -280,6 +280,7 @@ scenarios! {
     autoscaler_checkpoint::autoscaler_remembers_across_restarts [Long] "the operator stores what an autoscaler has learned, and after a restart it scales the room for a rush of earlier days",
     }
     BadWeek {
+    bad_week::rooms_are_upgraded_from_the_last_release [Long] "rooms of both modes from the last release are upgraded with their feature level held, rolled back, and upgraded again, and no message is lost",
     failover::storage_class_change_survives_an_operator_rollback [Long] "the operator is rolled back during a change of the StorageClass: the room keeps serving, and the next upgrade finishes the change",
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, an S3 outage, a quota and a lost store: all data is retained or restored, and no condition wrongly reports success",
     }

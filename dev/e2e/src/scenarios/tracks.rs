@@ -55,7 +55,7 @@ pub enum Track {
     Scale,
     /// Scenarios that restart the operator while a room is autoscaled.
     Autoscaler,
-    /// One long scenario that simulates a series of incidents, including operator rollbacks.
+    /// Scenarios that need the last release: an upgrade, rollbacks, and a series of incidents.
     BadWeek,
     /// Scenarios behind an ingress controller, in a cluster with zones. They add Kubernetes nodes.
     Cloud,
@@ -86,7 +86,7 @@ pub enum Stage {
     Failover,
     /// Scenarios that test alternative installation methods.
     Installations,
-    /// A sequence of configuration mistakes and outages that a room must survive without losing data.
+    /// An upgrade, rollbacks, configuration mistakes and outages that a room must survive without losing data.
     BadWeek,
 }
 

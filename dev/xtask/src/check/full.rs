@@ -75,8 +75,8 @@ pub(super) enum Part {
     Failover,
     /// Run the end-to-end tests for installing, upgrading and restoring. Uses the latest Kubernetes version.
     Installations,
-    /// Run the end-to-end tests which check that no data is lost through administrator mistakes, outages or a
-    /// rollback to an earlier release. Uses the latest Kubernetes version.
+    /// Run the end-to-end tests which check that no data is lost through administrator mistakes, outages, or an
+    /// upgrade from the last release and a rollback to it. Uses the latest Kubernetes version.
     BadWeek,
     /// Run the core end-to-end scenarios on prebuilt Kubernetes binaries, once with IPv4 and once with IPv6
     /// only.
@@ -131,7 +131,7 @@ fn run_part(runner: &Runner, part: Part) -> Result<()> {
         Part::Installations => in_newest_cluster(runner, "installations", &[]),
         Part::BadWeek => {
             let sources = runner.run(
-                "the operator of the last release",
+                "the operator and chat node of the last release",
                 LONG_TIMEOUT,
                 build::build_rollback_release,
             )?;

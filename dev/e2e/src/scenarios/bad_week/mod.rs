@@ -3,10 +3,12 @@
 //! - `fixture.rs` sets up the room and its data.
 //! - `condition_checks.rs` checks that the room's conditions are accurate.
 //! - `rollback.rs` rolls the charts back to the latest release.
+//! - `upgrade.rs` is a separate scenario, which upgrades rooms that the latest release has created.
 
 mod condition_checks;
 mod fixture;
 pub(super) mod rollback;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use anyhow::{Context, Result, ensure};
 use clients::group::ClientGroup;
 use serde_json::{Value, json};
 
+pub(super) use self::upgrade::rooms_are_upgraded_from_the_last_release;
 use self::{condition_checks::assert_conditions_during, fixture::RoomFixture};
 use super::{
     World,

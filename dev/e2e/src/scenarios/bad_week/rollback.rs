@@ -19,7 +19,7 @@ use crate::scenarios::{
 const OLD_NODE_IMAGE: &str = "localhost/chat/chat-node:released";
 
 pub(in crate::scenarios) struct Release {
-    sources: PathBuf,
+    pub(super) sources: PathBuf,
     image: String,
 }
 
@@ -30,6 +30,11 @@ impl Release {
         let image =
             world.cluster.build_image("operator", &sources.join("target/debug/operator"), &[]).await?;
         Ok(Self { sources, image })
+    }
+
+    /// Builds the image of this release's chat node, and returns its reference.
+    pub(super) async fn build_node_image(&self, world: &World) -> Result<String> {
+        world.cluster.build_image("chat-node", &self.sources.join("target/debug/chat-node"), &[]).await
     }
 
     /// Rolls back the operator before the CRDs, as the documentation recommends, and then upgrades both

@@ -26,9 +26,9 @@ const IN_FLIGHT_TIMEOUT_MS: u64 = 2_000;
 /// Queues the requests that close or detach a session, while too many of them are in flight.
 #[derive(Default)]
 pub(super) struct DepartureLimiter {
-    /// Oldest first, which is the order in which the log commits them.
+    /// The departures that were proposed and are not applied yet, in the order in which the log commits them.
     in_flight: VecDeque<Departure>,
-    /// At most one request for each session that was connected to this worker.
+    /// The departures that exceed the limit. There is at most one for each session that was connected to this worker.
     waiting: VecDeque<Request>,
 }
 

@@ -70,7 +70,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     room.check_no_panic()?;
     let growth = find_growth(&periods);
-    ensure!(growth.is_empty(), "the usage did not level off:\n{}", growth.join("\n"));
+    ensure!(
+        growth.is_empty(),
+        "the usage did not level off:\n{}\nIf the run was shorter than two hours or the retention was long, the \
+         buffers may still have been filling: repeat it with the defaults. Otherwise, the node leaks.",
+        growth.join("\n")
+    );
     println!("\nMemory, file descriptors and disk space leveled off on every node.");
     Ok(())
 }

@@ -40,7 +40,7 @@ pub(crate) struct Options {
     chat_node: PathBuf,
     /// Path of the `nats-server` binary, version 2.12 or later. Defaults to a search of PATH. JetStream is
     /// skipped if the binary is not found.
-    #[arg(long)]
+    #[arg(long, env = "NATS_SERVER")]
     nats_server: Option<PathBuf>,
     /// Path of the `etcd` binary, version 3.4 or later. Defaults to a search of PATH. etcd is skipped if the
     /// binary is not found.

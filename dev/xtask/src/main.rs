@@ -3,7 +3,8 @@
 //! This binary has almost no dependencies, so that it compiles and starts quickly. It builds and runs the
 //! larger tools on demand.
 //!
-//! - Commands: `up.rs`, `check/mod.rs`, `images/mod.rs`, `bench.rs`, `faults.rs`, `fuzz.rs`, `new_machine/mod.rs`.
+//! - Commands: `up.rs`, `check/mod.rs`, `images/mod.rs`, `bench.rs`, `readme_benchmarks.rs`, `faults.rs`, `fuzz.rs`,
+//!   `new_machine/mod.rs`.
 //! - Building and deploying to a cluster: `preflight/mod.rs`, `build.rs`, `image_import.rs`, `push.rs`, `install/mod.rs`.
 //! - Running subprocesses: `cmd.rs`, `runner.rs`, `watchdog.rs`, `privileges.rs`, `requirements.rs`.
 
@@ -20,6 +21,7 @@ mod new_machine;
 mod preflight;
 mod privileges;
 mod push;
+mod readme_benchmarks;
 mod requirements;
 mod runner;
 mod up;
@@ -90,6 +92,9 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         long_runs: u8,
     },
+    /// Run all benchmarks of the README's performance table, and write the results to `target/benchmarks/readme.md`.
+    /// Takes more than an hour, and replaces a running development cluster.
+    ReadmeBenchmarks,
     /// Test the README's commands on a fresh, minimal Debian system. Takes more than an hour.
     ///
     /// The test system runs on this host, isolated from the host's tools and caches. The commands run as an
@@ -149,6 +154,7 @@ fn run(command: Command) -> Result<()> {
             let options = [format!("--failover-runs={runs}"), format!("--long-runs={long_runs}")];
             check::run_cluster_benchmarks("failover.md", &options)
         }
+        Command::ReadmeBenchmarks => readme_benchmarks::run(),
         Command::NewMachine(options) => new_machine::run(&options),
     }
 }

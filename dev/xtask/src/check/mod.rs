@@ -34,7 +34,7 @@ mod tests;
 mod tiers;
 mod tools;
 
-use std::{env, num::NonZeroU32, time::Duration};
+use std::{env, ffi::OsStr, num::NonZeroU32, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
@@ -204,12 +204,12 @@ fn run_generate(check: bool) -> Result<()> {
     if check { operator.args(["--check"]).run() } else { operator.run() }
 }
 
-pub(crate) fn run_cluster_benchmarks(results_file_name: &str, options: &[String]) -> Result<()> {
+pub(crate) fn run_cluster_benchmarks(results_file_name: &str, options: &[impl AsRef<OsStr>]) -> Result<()> {
     root::obtain(CLUSTER_ROOT_PURPOSE)?;
     let page = results_dir()?.join(results_file_name);
     build::with_thorough_config(&["devcluster", "e2e"])?;
     let mut arguments = vec!["--numbers".into(), page.clone().into_os_string()];
-    arguments.extend(options.iter().map(std::ffi::OsString::from));
+    arguments.extend(options.iter().map(|option| option.as_ref().to_owned()));
     as_root::run_e2e_tests(&Tools::default(), &Binaries::build_release()?, &arguments)?;
     eprintln!("\nThe results are in {}. docs/benchmarks.md has a selection.", page.display());
     Ok(())

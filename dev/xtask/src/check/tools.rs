@@ -9,7 +9,7 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::packages;
 use crate::{
@@ -31,6 +31,8 @@ pub(super) const LYCHEE: CondaTool = CondaTool { program: "lychee", package: "ly
 pub(super) const ZIG: CondaTool = CondaTool { program: "zig", package: "zig>=0.15,<0.16" };
 /// The `age` tool, which tests use to decrypt backups. The package also contains `age-keygen`.
 const AGE: CondaTool = CondaTool { program: "age", package: "age>=1.2,<2" };
+/// The etcd server, with which `bench commit` compares a stateful room.
+const ETCD: CondaTool = CondaTool { program: "etcd", package: "etcd>=3.4,<3.8" };
 const HELM: CondaTool = CondaTool { program: "helm", package: "kubernetes-helm>=4.2,<4.4" };
 const NEXTEST: CondaTool = CondaTool { program: "cargo-nextest", package: "cargo-nextest>=0.9.132,<0.10" };
 /// SeaweedFS, which tests use as an S3-compatible server.
@@ -103,6 +105,13 @@ impl Tools {
         let mut tools = self.clone();
         tools.programs.extend(install_with_devcluster(&["go"])?);
         Ok(tools)
+    }
+
+    /// Adds etcd to the set of tools, and installs it if necessary. The `devcluster` binary must already be built.
+    pub(crate) fn with_etcd(mut self) -> Result<Self> {
+        self.programs
+            .push(ETCD.install()?.context("etcd is missing. Put it into PATH, or install micromamba")?);
+        Ok(self)
     }
 
     /// Adds nats-server to the set of tools.

@@ -5,7 +5,7 @@
 //!
 //! A session holds its nick while its departure waits, as it would if the departure waited in the log.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, mem};
 
 use chat_state::{
     command::{Command, DisconnectAction},
@@ -20,6 +20,10 @@ use crate::types::Now;
 /// enough to amortize the cost of a log entry.
 const MAX_DEPARTURES_IN_FLIGHT: usize = 128;
 
+/// Maximum number of queued departures. Beyond it, the oldest departures enter the log regardless of the limit in flight.
+/// Otherwise the queue would grow for as long as clients leave faster than a slow log commits their departures.
+const MAX_WAITING_DEPARTURES: usize = 32_768;
+
 /// Time after which a departure no longer counts as in flight, so that a lost request cannot block the queue.
 const IN_FLIGHT_TIMEOUT_MS: u64 = 2_000;
 
@@ -28,7 +32,7 @@ const IN_FLIGHT_TIMEOUT_MS: u64 = 2_000;
 pub(super) struct DepartureLimiter {
     /// The departures that were proposed and are not applied yet, in the order in which the log commits them.
     in_flight: VecDeque<Departure>,
-    /// The departures that exceed the limit. There is at most one for each session that was connected to this worker.
+    /// The departures that exceed the limit, oldest first.
     waiting: VecDeque<Request>,
 }
 
@@ -43,16 +47,19 @@ impl Departure {
     ///
     /// Two kinds of departure are exempt:
     /// - The client is expected to resume soon, because it was asked to reconnect or was already resuming.
-    /// - The account is always on. Its playback starts at the departure, and would omit the messages that overtook it.
+    /// - The account relies on playback, because it is always on or its client cannot resume. Playback starts at the
+    ///   departure, and would omit the messages that overtook the departure.
     fn from_request(request: &Request, directory: &Directory, now: Now) -> Option<Self> {
         let Command::Directory(command) = &request.command else { return None };
         let DirectoryAction::Disconnect { session, generation, action, .. } = DirectoryAction::from(command)
         else {
             return None;
         };
-        let account = directory.session(session).and_then(|session| directory.account_of(session.user));
-        let is_always_on = account.is_some_and(|account| account.is_always_on);
-        let is_exempt = action == DisconnectAction::DetachForRelocation || is_always_on;
+        let relies_on_playback = directory.session(session).is_some_and(|session| {
+            let account = directory.account_of(session.user);
+            account.is_some_and(|account| account.is_always_on || !session.is_resumable())
+        });
+        let is_exempt = action == DisconnectAction::DetachForRelocation || relies_on_playback;
         (!is_exempt).then_some(Self { session, generation, sent_ms: now.monotonic_ms })
     }
 
@@ -74,22 +81,58 @@ impl DepartureLimiter {
         now: Now,
     ) {
         while self.in_flight.pop_front_if(|departure| !departure.is_in_flight(directory, now)).is_some() {}
-        let free_slots = MAX_DEPARTURES_IN_FLIGHT - self.in_flight.len();
-        let released = self.waiting.drain(..free_slots.min(self.waiting.len()));
-        requests.splice(..0, released.map(|request| (ShardId::DIRECTORY, request)));
-        let excess =
-            requests.extract_if(.., |(_, request)| match Departure::from_request(request, directory, now) {
-                Some(_) if self.in_flight.len() == MAX_DEPARTURES_IN_FLIGHT => true,
-                departure => {
-                    self.in_flight.extend(departure);
-                    false
-                }
-            });
-        self.waiting.extend(excess.map(|(_, request)| request));
+        self.release_oldest(MAX_DEPARTURES_IN_FLIGHT - self.in_flight.len(), requests);
+        let candidates = mem::replace(requests, Vec::with_capacity(requests.len()));
+        for (shard, request) in candidates {
+            let departure = Departure::from_request(&request, directory, now);
+            if departure.is_some() && self.in_flight.len() == MAX_DEPARTURES_IN_FLIGHT {
+                self.waiting.push_back(request);
+            } else {
+                self.in_flight.extend(departure);
+                requests.push((shard, request));
+            }
+        }
+        self.release_oldest(self.waiting.len().saturating_sub(MAX_WAITING_DEPARTURES), requests);
     }
 
     /// Moves all queued departures to `requests`, regardless of the limit.
     pub(super) fn release_all(&mut self, requests: &mut Vec<(ShardId, Request)>) {
-        requests.splice(..0, self.waiting.drain(..).map(|request| (ShardId::DIRECTORY, request)));
+        self.release_oldest(self.waiting.len(), requests);
+    }
+
+    /// Moves up to `count` queued departures to the front of `requests`.
+    fn release_oldest(&mut self, count: usize, requests: &mut Vec<(ShardId, Request)>) {
+        let released = self.waiting.drain(..count.min(self.waiting.len()));
+        requests.splice(..0, released.map(|request| (ShardId::DIRECTORY, request)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chat_state::{
+        command::DirectoryCommand,
+        ids::{Lineage, Position},
+    };
+
+    use super::*;
+
+    fn close_request(session: usize) -> (ShardId, Request) {
+        let close = DirectoryCommand::Close {
+            session: SessionId(session as u64),
+            generation: Generation(0),
+            reason: String::new(),
+        };
+        let command = Command::Directory(close);
+        (ShardId::DIRECTORY, Request { origin: None, directory_position: Position(0), command })
+    }
+
+    #[test]
+    fn a_full_queue_releases_its_oldest_departures() {
+        let (directory, now) = (Directory::new(Lineage(1)), Now { monotonic_ms: 0, unix_ms: 0 });
+        let first_queued = MAX_DEPARTURES_IN_FLIGHT;
+        let mut requests = (0..first_queued + MAX_WAITING_DEPARTURES + 1).map(close_request).collect();
+        DepartureLimiter::default().hold_and_release(&mut requests, &directory, now);
+        assert_eq!(requests.len(), MAX_DEPARTURES_IN_FLIGHT + 1);
+        assert_eq!(requests[0], close_request(first_queued));
     }
 }

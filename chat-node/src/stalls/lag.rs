@@ -33,6 +33,26 @@ impl LagMeter {
     }
 }
 
+/// Distinguishes slow readers from readers that have stopped.
+#[derive(Default)]
+pub(super) struct ProgressMeter {
+    /// The streams of each reader at the previous check.
+    previous: Vec<Vec<StreamProgress>>,
+}
+
+impl ProgressMeter {
+    /// Returns whether any reader has stopped: it had unread entries at the previous check, and has read none since.
+    pub(super) fn check(&mut self, readers: &[Vec<StreamProgress>]) -> bool {
+        let has_stopped = |(previous, current): (&Vec<StreamProgress>, &Vec<StreamProgress>)| {
+            let was_behind = previous.iter().any(|stream| stream.offset < stream.end);
+            was_behind && previous.iter().zip(current).all(|(before, now)| before.offset == now.offset)
+        };
+        let has_stopped_reader = self.previous.iter().zip(readers).any(has_stopped);
+        self.previous = readers.to_vec();
+        has_stopped_reader
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -53,5 +73,16 @@ mod tests {
         assert_eq!(lags([(0, 90), (100, 190), (200, 290), (300, 390)]), [0; 4], "busy");
         assert_eq!(lags([(0, 10), (1, 20), (2, 30), (10, 40)]), [0, 1, 2, 2], "slow");
         assert_eq!(lags([(5, 6), (5, 6), (5, 6), (5, 5)]), [0, 1, 2, 0], "stuck, then truncated");
+    }
+
+    #[test]
+    fn only_a_reader_with_unread_entries_can_have_stopped() {
+        let mut meter = ProgressMeter::default();
+        let mut check =
+            |offsets: [u64; 2]| meter.check(&offsets.map(|offset| vec![StreamProgress { offset, end: 100 }]));
+        assert!(!check([10, 10]), "first check");
+        assert!(!check([11, 50]), "both are slow");
+        assert!(check([11, 100]), "the first has stopped");
+        assert!(!check([12, 100]), "the first is slow, and the second has caught up");
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use self::{
     detector::{Health, StallDetector},
-    lag::LagMeter,
+    lag::{LagMeter, ProgressMeter},
 };
 use crate::{
     admin::shared_state::{Phase, SharedState},
@@ -34,7 +34,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// little slower than they are stays in service.
 const STALL_LAG: Duration = Duration::from_millis(2_500);
 /// The lag at which workers that still apply entries may have stalled. When all nodes are short of CPU, one of them can
-/// fall several seconds behind and recover. Its clients would overload the other nodes in turn.
+/// fall several seconds behind and recover. Shedding its clients would overload the other nodes in turn.
 const ADVANCING_WORKERS_STALL_LAG: Duration = Duration::from_secs(8);
 /// The CPU usage at which lagging workers indicate load instead of a fault. That load would follow the clients.
 const BUSY_CPU_MILLICORES: u32 = 500;
@@ -105,7 +105,7 @@ pub(crate) async fn monitor(shared_state: Arc<SharedState>) {
 struct HealthMeter {
     reader: LagMeter,
     workers: LagMeter,
-    worker_progress: WorkerProgress,
+    worker_progress: ProgressMeter,
     finished_heartbeats: u64,
     /// When `finished_heartbeats` last changed, or `None` if the log has sent no heartbeat.
     last_heartbeat_at: Option<Duration>,
@@ -118,11 +118,11 @@ impl HealthMeter {
         let log = shared_state.log.status();
         let now = shared_state.clock.monotonic();
         let reader_lag = self.reader.check(reader_streams, now);
-        let worker_lag = self.workers.check(&worker_streams(&shared_state.worker_pool, &log), now);
+        let worker_streams = worker_streams(&shared_state.worker_pool, &log);
+        let worker_lag = self.workers.check(&worker_streams.concat(), now);
         let lag = reader_lag + worker_lag;
-        let applied =
-            shared_state.worker_pool.workers().iter().map(|worker| applied_entry_count(&worker.stats));
-        let worker_stall_lag = self.worker_progress.stall_lag(applied.collect());
+        let has_stopped_worker = self.worker_progress.check(&worker_streams);
+        let worker_stall_lag = if has_stopped_worker { STALL_LAG } else { ADVANCING_WORKERS_STALL_LAG };
         if self.finished_heartbeats != log.finished_heartbeats {
             self.finished_heartbeats = log.finished_heartbeats;
             self.last_heartbeat_at = Some(now);
@@ -152,50 +152,19 @@ impl HealthMeter {
     }
 }
 
-/// Tells workers that are slow from workers that have stopped applying entries.
-#[derive(Default)]
-struct WorkerProgress {
-    /// Number of entries that each worker had applied at the previous check.
-    applied_counts: Vec<u64>,
-}
-
-impl WorkerProgress {
-    /// Records how many entries each worker has applied, and returns the lag at which the workers may have stalled.
-    fn stall_lag(&mut self, applied_counts: Vec<u64>) -> Duration {
-        let have_all_advanced =
-            applied_counts.iter().zip(&self.applied_counts).all(|(now, before)| now > before);
-        self.applied_counts = applied_counts;
-        if have_all_advanced { ADVANCING_WORKERS_STALL_LAG } else { STALL_LAG }
-    }
-}
-
-fn applied_entry_count(stats: &WorkerStats) -> u64 {
-    stats.applied_indexes().iter().map(|index| index.0).sum()
-}
-
-/// Returns the progress of each worker in each shard, relative to the entries that the node has read.
-fn worker_streams(pool: &WorkerPool, log: &LogStatus) -> Vec<StreamProgress> {
-    let mut streams = Vec::new();
-    for worker in pool.workers() {
-        for (applied, shard) in worker.stats.applied_indexes().iter().zip(log.shards.values()) {
-            streams.push(StreamProgress { offset: applied.0, end: shard.last.0 });
-        }
-    }
-    streams
+/// Returns each worker's progress in every shard, relative to the entries that the node has read.
+fn worker_streams(pool: &WorkerPool, log: &LogStatus) -> Vec<Vec<StreamProgress>> {
+    let streams_of = |stats: &WorkerStats| {
+        let applied_indexes = stats.applied_indexes();
+        let shards = applied_indexes.iter().zip(log.shards.values());
+        shards.map(|(applied, shard)| StreamProgress { offset: applied.0, end: shard.last.0 }).collect()
+    };
+    pool.workers().iter().map(|worker| streams_of(&worker.stats)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn workers_may_lag_longer_only_while_all_of_them_apply_entries() {
-        let mut progress = WorkerProgress::default();
-        progress.stall_lag(vec![10, 10]);
-        assert_eq!(progress.stall_lag(vec![11, 50]), ADVANCING_WORKERS_STALL_LAG);
-        assert_eq!(progress.stall_lag(vec![11, 90]), STALL_LAG);
-        assert_eq!(progress.stall_lag(vec![12, 91]), ADVANCING_WORKERS_STALL_LAG);
-    }
 
     #[test]
     fn the_lag_meter_can_reach_the_longest_stall_lag() {

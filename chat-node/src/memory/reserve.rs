@@ -22,8 +22,10 @@ const SCAN_BYTES_PER_ACCOUNT: u64 = 450;
 const GROWTH_DIVISOR: u64 = 8;
 /// Number of events after which the recorded size of a shard is outdated, unless the shard is large.
 const MAX_UNMEASURED_EVENTS: u64 = 32_768;
-/// Assumed growth of a shard per event. A large shard is measured again when it may have used up the reserve for its
-/// growth. A measurement encodes the whole shard, so a fixed number of events would make a storm of sign-ins quadratic.
+/// A rough estimate of a shard's growth per event. A large shard is measured again when it may have used up the
+/// reserve for its growth.
+///
+/// A measurement encodes the whole shard, so a fixed number of events would make a storm of sign-ins quadratic.
 const GROWTH_BYTES_PER_EVENT: u64 = 100;
 /// Time after which the recorded size of a shard is outdated if the shard has changed at all. A single event can delete
 /// much data.

@@ -452,7 +452,7 @@ impl WorkerThread {
         self.has_pending_deliveries = true;
         let started_at = Instant::now();
         for count in 0..MAX_DELIVERIES_PER_ITERATION {
-            // A worker that is starved of CPU may have used up its time already, but must still make progress.
+            // Always process one delivery, even if the thread was preempted for the whole budget.
             if count > 0 && started_at.elapsed() > DELIVERY_TIME_BUDGET {
                 break;
             }

@@ -1,7 +1,9 @@
 //! Computes delivery hints: the nodes that must be woken because their clients are affected by a request.
 //!
-//! Only messages, read markers and a [storm of sign-ins](super::sign_in_batcher) wake a subset of the nodes. Any other
-//! request wakes all nodes. The proposing node is always woken, and a woken node reads all shards. A client that joins,
+//! Only messages, read markers and the steps of a sign-in during a [storm](super::sign_in_batcher) wake a subset of the
+//! nodes. Any other request wakes all nodes.
+//!
+//! The proposing node is always woken, and a woken node reads all shards. A client that joins,
 //! signs in or resumes therefore sees everything that was acknowledged earlier.
 
 use chat_state::{

@@ -6,8 +6,8 @@
 //! their entries too. Sessions older than [`MAX_SIGN_IN_AGE_MS`], and clients that resume, are never delayed.
 //!
 //! The requests of other clients overtake the batch. A client's own commands stay in order, because its next command
-//! runs only after its waiting request has completed. If the connection closes meanwhile, the directory shard may
-//! refuse the request as stale.
+//! runs only after its waiting request has completed. If the server closes the connection meanwhile, the directory
+//! shard may refuse the request as stale.
 
 use chat_state::{
     channels::action::UserAction as ChannelUserAction,

@@ -62,18 +62,21 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for elapsed in (1..=PERIODS).map(|number| period * number) {
         let samples = run_until(started_at + elapsed, rate, &mut room, &mut guests)
             .with_context(|| format!("the nodes' files are in {}", room.keep_directory().display()))?;
-        let detached = room.status(0).context("the first node does not report its status")?.detached;
-        ensure!(detached > 0, "no session is detached, so the run does not test the expiry of sessions");
         let minute = elapsed.as_secs_f64() / 60.0;
         println!("| {minute:.1} | {} | {} |", guests.session_count(), usage::format_cells(&samples));
         periods.push(samples);
     }
     room.check_no_panic()?;
+    let detached = room.status(0).context("the first node does not report its status")?.detached;
+    ensure!(
+        detached > 0,
+        "no session is detached, so the run did not test the expiry of sessions. Increase --rate or --minutes"
+    );
     let growth = find_growth(&periods);
     ensure!(
         growth.is_empty(),
         "the usage did not level off:\n{}\nIf the run was shorter than two hours or the retention was long, the \
-         buffers may still have been filling: repeat it with the defaults. Otherwise, the node leaks.",
+         buffers may still have been filling: repeat it with the defaults. Otherwise, the node has a resource leak.",
         growth.join("\n")
     );
     println!("\nMemory, file descriptors and disk space leveled off on every node.");

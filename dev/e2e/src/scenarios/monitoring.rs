@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -92,10 +92,14 @@ pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<St
     cluster.kubectl_with_input(&["apply", "--namespace", namespace, "-f", "-"], &policy).await?;
     cluster.apply(&prometheus_manifests(&image)).await?;
     let room = format!("{{namespace=\"{namespace}\", chatroom=\"{SINGLE_NODE_ROOM_NAME}\"}}");
+    // The operator's own series have no namespace. The rooms of other tracks are closed to Prometheus, or broken on purpose.
+    let own_series = format!("{{namespace=~\"{namespace}|\"}}");
     for (expression, expected) in [
         (format!("chatroom_operator_room_ready{room}"), "1"),
         (format!("count(chat_connections{room}) > bool 0"), "1"),
-        ("count(up == 1) - count(up)".to_owned(), "0"),
+        (format!("min(up{own_series})"), "1"),
+        // This includes pending alerts, because most rules fire only after minutes.
+        (format!("count(ALERTS{own_series}) or vector(0)"), "0"),
     ] {
         cluster
             .wait_until(&format!("{expression} is {expected}"), WAIT_TIMEOUT, || async {
@@ -104,8 +108,6 @@ pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<St
             })
             .await?;
     }
-    let alerts = query_prometheus(&cluster, "ALERTS{alertstate=\"firing\"}").await?;
-    ensure!(alerts.is_empty(), "{} alerts fire although the room is healthy", alerts.len());
 
     cluster.delete_namespaces(&["monitoring"]).await?;
     cluster.kubectl(&["delete", "clusterrole,clusterrolebinding", "e2e-prometheus"]).await?;

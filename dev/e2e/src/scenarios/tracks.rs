@@ -170,6 +170,13 @@ impl Scenario {
     pub(super) fn has_flag(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
     }
+
+    /// Returns whether `track` must stop after this scenario has failed.
+    fn failure_stops(&self, track: Track) -> bool {
+        let is_concurrent = |track| CONCURRENT_TRACK_GROUPS.iter().any(|group| group.contains(&track));
+        let affects_whole_cluster = self.has_flag(Flag::Exclusive) || !is_concurrent(self.track);
+        track == self.track || affects_whole_cluster || !is_concurrent(track)
+    }
 }
 
 /// Command-line options that select the scenarios to run. By default, all scenarios run except the long ones.
@@ -280,7 +287,10 @@ struct Runner {
     omitted: Mutex<Vec<&'static str>>,
 }
 
-/// Builds the images and runs the selected scenarios. No further scenario starts after the first failure.
+/// Builds the images and runs the selected scenarios.
+///
+/// A failure stops its own track, and the tracks that need the cluster for themselves. The concurrent tracks continue,
+/// unless the failed scenario may have left the cluster broken.
 pub async fn run(world: &mut World, selected: Vec<Scenario>, schedule: Schedule) -> Result<RunSummary> {
     install::build_images(world).await?;
     let run = Runner {
@@ -337,6 +347,12 @@ impl Runner {
         results
     }
 
+    fn is_stopped_by_failure(&self, track: Track) -> bool {
+        let failed = self.failed.lock().expect("no panic");
+        let has_failed = |scenario: &&Scenario| failed.iter().any(|(name, _)| *name == scenario.name);
+        self.selected.iter().filter(has_failed).any(|scenario| scenario.failure_stops(track))
+    }
+
     /// Records `scenario` as omitted if it is too late to start it. Returns whether it was omitted.
     fn omit_if_late(&self, scenario: &Scenario) -> bool {
         let is_late = !self.schedule.may_start(scenario, SystemTime::now());
@@ -359,7 +375,7 @@ impl Runner {
             } else {
                 (Some(self.cluster_lock.read().await), None)
             };
-            if !self.failed.lock().expect("no panic").is_empty() {
+            if self.is_stopped_by_failure(track) {
                 break;
             }
             if self.omit_if_late(scenario) {
@@ -437,6 +453,16 @@ mod tests {
 
     fn names(selection: &Selection) -> Vec<&'static str> {
         selection.scenarios(&Schedule::default()).unwrap().iter().map(|scenario| scenario.name).collect()
+    }
+
+    #[test]
+    fn a_failure_spares_only_the_concurrent_tracks_that_it_cannot_affect() {
+        let stops = |name, track| ALL.iter().any(|it| it.name == name && it.failure_stops(track));
+        assert!(!stops("pod_is_deleted", Track::Team));
+        assert!(stops("pod_is_deleted", Track::SingleNode));
+        assert!(stops("pod_is_deleted", Track::Installations));
+        assert!(stops("api_server_is_down", Track::Team));
+        assert!(stops("operator_is_installed_by_helm", Track::Team));
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
             .await?,
     ];
     let old_level = rooms[0].feature_level().await?;
+    let new_level = chat_features::FeatureLevel::SUPPORTED.0.into();
+    ensure!(new_level > old_level, "the last release already has feature level {old_level}");
     check_rooms(&mut rooms, &old_image, old_level).await.context("before the upgrade")?;
 
     install_crds(world, ".".as_ref()).await?;
@@ -51,9 +53,9 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     check_rooms(&mut rooms, &old_image, old_level).await.context("after the rollback")?;
 
     install_operator(world, &["--wait", "--reset-values"]).await?;
-    let new_level = chat_features::FeatureLevel::SUPPORTED.0.into();
-    ensure!(new_level > old_level, "the last release already has feature level {old_level}");
-    let summary = check_rooms(&mut rooms, &world.node_image, new_level).await.context("without the hold")?;
+    let summary = check_rooms(&mut rooms, &world.node_image, new_level)
+        .await
+        .context("after raising the feature level")?;
 
     for RoomWithClients { clients, .. } in rooms {
         clients.quit(WAIT_TIMEOUT).await?;

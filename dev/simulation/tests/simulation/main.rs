@@ -2,4 +2,5 @@
 
 mod crowd;
 mod mutations;
+mod parallel;
 mod seeds;

@@ -1,13 +1,11 @@
 //! Runs the simulation with many seeds. No run may violate an invariant, and each seed must always produce
 //! the same run.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::{AtomicUsize, Ordering},
-    thread,
-};
+use std::collections::BTreeSet;
 
 use chat_simulation::{Counts, Report, RoomKind, run};
+
+use crate::parallel::map_on_all_cores;
 
 /// Environment variable that sets the number of seeds to run.
 const SEED_COUNT_VAR: &str = "SIMULATION_SEEDS";
@@ -38,30 +36,12 @@ fn seed_count() -> u64 {
     }
 }
 
-/// Runs the seeds in parallel with one thread per CPU core. Returns the reports sorted by seed.
-fn run_on_all_cores(seeds: &[u64]) -> Vec<Report> {
-    let next_index = AtomicUsize::new(0);
-    let run_remaining_seeds = || {
-        let mut reports = Vec::new();
-        while let Some(seed) = seeds.get(next_index.fetch_add(1, Ordering::Relaxed)) {
-            reports.push(run(*seed, false));
-        }
-        reports
-    };
-    let cores = thread::available_parallelism().unwrap().get();
-    let mut reports: Vec<_> = thread::scope(|scope| {
-        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(run_remaining_seeds)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
-    reports.sort_by_key(|report| report.seed);
-    reports
-}
-
 #[test]
 fn no_seed_violates_an_invariant() {
     let mut violations = Vec::new();
     let seeds: BTreeSet<u64> = (0..seed_count()).chain(REGRESSION_SEEDS).collect();
-    let reports = run_on_all_cores(&Vec::from_iter(seeds));
+    let mut reports = map_on_all_cores(&Vec::from_iter(seeds), |seed| run(*seed, false));
+    reports.sort_by_key(|report| report.seed);
     for report in &reports {
         let seed = report.seed;
         violations.extend(report.violation.as_ref().map(|violation| format!("seed {seed}: {violation}\n")));

@@ -30,7 +30,7 @@ enum Program {
 }
 
 struct Benchmark {
-    /// Name of the file with this benchmark's results, without the extension.
+    /// The benchmark's heading in the report, and part of the name of its results file.
     name: &'static str,
     program: Program,
     arguments: &'static [&'static str],
@@ -81,23 +81,26 @@ pub(crate) fn run() -> Result<()> {
             )
         })?;
         let results = fs::read_to_string(results_path)?;
-        writeln!(
-            report,
-            "\n## {}\n\n`{}`\n\n{}",
-            benchmark.name,
-            benchmark.arguments.join(" "),
-            results.trim()
-        )?;
+        writeln!(report, "\n## {}\n\n`{}`\n\n{}", benchmark.name, benchmark.command_line(), results.trim())?;
     }
     eprintln!("\nAll results are in {}.", report_path.display());
     Ok(())
 }
 
 impl Benchmark {
+    /// Returns the command that repeats only this benchmark.
+    fn command_line(&self) -> String {
+        let subcommand = match self.program {
+            Program::Bench => "bench",
+            Program::Cluster => "numbers --",
+        };
+        format!("cargo xtask {subcommand} {}", self.arguments.join(" "))
+    }
+
     /// Runs the benchmark, and returns the path of its results.
     fn run(&self, bench: &Path, tools: &Tools) -> Result<PathBuf> {
         print_heading(&format!("the benchmark `{}`", self.name));
-        let file_name = format!("{}.md", self.name);
+        let file_name = format!("readme-{}.md", self.name);
         match self.program {
             // Root is needed for the memory limits of `audience`.
             Program::Bench => {

@@ -1,7 +1,7 @@
 //! The slow test suite of `cargo xtask test --full`.
 //!
-//! The suite is split into parts. Each part builds what it needs, and takes less than an hour on two cores
-//! with empty caches.
+//! The suite is split into parts. Each part builds what it needs, and then takes less than an hour on two cores.
+//! Compiling the release binaries and the newest Kubernetes adds about an hour to the first part that needs them.
 
 use anyhow::Result;
 use clap::ValueEnum;

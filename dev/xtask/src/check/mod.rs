@@ -78,7 +78,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "20")]
     repeat: Option<NonZeroU32>,
     /// Run the given parts of the slow test suite, or all parts if none is given. Each part takes less than
-    /// an hour on two cores.
+    /// an hour on two cores, after compiling.
     #[arg(long, group = "tier", value_name = "PART", num_args = 0..)]
     full: Option<Vec<full::Part>>,
 }

@@ -1,12 +1,12 @@
 //! A Valkey or Redis server outside the cluster, which a scenario can make full.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, process::Stdio};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    process::Child,
+    process::{Child, Command},
     time::timeout,
 };
 
@@ -26,10 +26,16 @@ impl ExternalStore {
         let address = world.cluster.free_host_address()?;
         let (ip, port) = (address.ip().to_string(), address.port().to_string());
         let args = ["--bind", &ip, "--port", &port, "--requirepass", PASSWORD, "--save", ""];
-        Ok(Self {
-            address,
-            _server: world.cluster.spawn(&world.binaries.valkey_server.to_string_lossy(), &args)?,
-        })
+        let binary = &world.binaries.valkey_server;
+        let server = Command::new(binary)
+            // The binary may be Debian's `redis-check-rdb`, which acts as a server only under another name.
+            .arg0("redis-server")
+            .args(args)
+            .stdout(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .with_context(|| format!("cannot start {}", binary.display()))?;
+        Ok(Self { address, _server: server })
     }
 
     pub(super) fn url(&self) -> String {

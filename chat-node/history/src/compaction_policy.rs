@@ -130,8 +130,11 @@ pub(crate) fn due_compactions(
             .map(|segments| DueCompaction { segments, purpose: Purpose::Merge }),
     );
 
-    // Third, purge deleted and expired text.
-    compactions.extend(rewrites(Purpose::Purge, &|segment| needs_purge(segment, retention, options)));
+    // Third, purge deleted and expired text, starting with the segment that has waited longest. In an idle shard, a
+    // segment can become due again after its purge, and must not starve the segments that follow it.
+    let mut purges = rewrites(Purpose::Purge, &|segment| needs_purge(segment, retention, options));
+    purges.sort_by_key(|purge| segments[purge.segments.start].filtered_ms);
+    compactions.extend(purges);
 
     // Last, shrink segments that consist largely of removed messages.
     compactions.extend(rewrites(Purpose::Merge, &|segment| {

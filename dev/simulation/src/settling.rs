@@ -93,8 +93,8 @@ impl World {
         )
     }
 
-    /// Checks all invariants that must hold once the faults have stopped and the room is idle.
-    pub(crate) fn check_final_invariants(&mut self) -> Result<(), Violation> {
+    /// Checks the history of every conversation on every worker. The room must be settled.
+    pub(crate) fn check_all_histories(&self) -> Result<(), Violation> {
         for sim_worker in
             self.node_slots.iter().flat_map(|slot| &slot.node).flat_map(|node| &node.sim_workers)
         {
@@ -104,6 +104,12 @@ impl World {
                 &self.reference.history,
             )?;
         }
+        Ok(())
+    }
+
+    /// Checks all invariants that must hold once the faults have stopped and the room is idle.
+    pub(crate) fn check_final_invariants(&mut self) -> Result<(), Violation> {
+        self.check_all_histories()?;
         check_accounts(&self.reference)?;
         self.check_replicas()?;
         for client in &self.clients {

@@ -158,6 +158,10 @@ impl World {
         self.heal();
         self.run_until(|world| world.is_settled())?;
         self.check_final_invariants()?;
+        if self.plan.faults.erase_messages > 0 {
+            self.refill_history()?;
+            self.check_consecutive_erasures()?;
+        }
         if self.plan.deletes_history {
             self.end_conversations()?;
         }

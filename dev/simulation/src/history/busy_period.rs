@@ -16,6 +16,8 @@ const BUSY_PERIOD_MESSAGES: usize = 130;
 /// The `maxMessages` of the busy period. It exceeds the minimum share, so that a flood is never the only
 /// author of its channel.
 const BUSY_PERIOD_MAX_MESSAGES: u32 = 60;
+/// Number of messages that [`World::refill_history`] adds. It is enough for several authors in most shards.
+const REFILL_MESSAGES: usize = 60;
 /// Time that the room gets to receive the `QUIT` commands.
 const DEPARTURE_MS: u64 = 1_000;
 
@@ -29,9 +31,23 @@ impl World {
             max_messages: BUSY_PERIOD_MAX_MESSAGES,
             max_bytes,
         });
+        self.write_until_message_count(BUSY_PERIOD_MESSAGES)
+    }
+
+    /// Restores the default history limits, lets the clients write without faults, and waits until the room has
+    /// settled.
+    pub(crate) fn refill_history(&mut self) -> Result<(), Violation> {
+        self.set_history_limits(HistoryLimits::from_settings(&Settings::default()));
+        self.write_until_message_count(self.reference.history.all_messages().count() + REFILL_MESSAGES)?;
+        self.activity = Activity::RetriesOnly;
+        self.run_until(|world| world.is_settled())
+    }
+
+    /// Lets the clients write until the room has stored `count` messages in total, or the busy period times out.
+    fn write_until_message_count(&mut self, count: usize) -> Result<(), Violation> {
         self.activity = Activity::Clients;
         self.run_until_or_timeout(MAX_BUSY_PERIOD_MS, |world| {
-            world.reference.history.all_messages().count() >= BUSY_PERIOD_MESSAGES
+            world.reference.history.all_messages().count() >= count
         })?;
         Ok(())
     }

@@ -53,18 +53,44 @@ impl World {
     /// This tests that an erasure alone causes the history segments to be rewritten. In most runs, a regular
     /// compaction follows the last random erasure, which would hide a missing rewrite.
     pub(super) fn erase_first_authors(&mut self) {
-        let slot = (0..self.node_slots.len()).find(|slot| self.accepts_clients(*slot));
-        let Some(slot) =
-            slot.filter(|_| self.reference.lowest_feature_level().supports(Feature::HistorySegments))
-        else {
-            return;
-        };
+        let Some(slot) = self.find_node_that_can_erase() else { return };
         for shard in self.reference.channels.iter().map(ChannelShard::shard).collect::<Vec<_>>() {
             if let Some(user) = self.reference.events(shard).iter().find_map(|event| event.author()?.guest())
             {
                 self.erase(slot, shard, user);
             }
         }
+    }
+
+    /// In each channel shard, erases two guest users who have retained messages, one after the other. Checks
+    /// that the second erasure does not make the first user's messages visible again.
+    ///
+    /// Random erasures rarely test this, because the low history limits of these runs leave few messages.
+    pub(crate) fn check_consecutive_erasures(&mut self) -> Result<(), Violation> {
+        let Some(slot) = self.find_node_that_can_erase() else { return Ok(()) };
+        for shard in self.reference.channels.iter().map(ChannelShard::shard).collect::<Vec<_>>() {
+            let history = &self.reference.history;
+            let authors: BTreeSet<UserId> = history
+                .conversations(shard)
+                .flat_map(|key| history.messages(shard, key))
+                .filter(|stored| stored.removal.is_none())
+                .filter_map(|stored| stored.record.event.author()?.guest())
+                .collect();
+            for user in authors.into_iter().take(2) {
+                self.erase(slot, shard, user);
+            }
+        }
+        self.run_until(|world| world.is_settled())?;
+        self.check_all_histories()
+    }
+
+    /// Returns the host of a node that accepts clients, or `None` if there is no such node or the feature level
+    /// does not support erasure.
+    fn find_node_that_can_erase(&self) -> Option<usize> {
+        if !self.reference.lowest_feature_level().supports(Feature::HistorySegments) {
+            return None;
+        }
+        (0..self.node_slots.len()).find(|slot| self.accepts_clients(*slot))
     }
 
     fn accepts_clients(&self, slot: usize) -> bool {

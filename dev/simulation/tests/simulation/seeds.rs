@@ -18,6 +18,7 @@ const MIN_SEEDS_FOR_COVERAGE: u64 = 50;
 
 /// Seeds that are always tested because they trigger rare situations:
 ///
+/// - 90: In an idle shard, purged segments become due again while later segments still contain removed text.
 /// - 191: The store loses a snapshot but no entries.
 /// - 213: The last entry that a node read is compacted while the node is partitioned.
 /// - 294: A member restarts from an old copy of its disk and contacts the leader that it had replaced.
@@ -25,7 +26,7 @@ const MIN_SEEDS_FOR_COVERAGE: u64 = 50;
 /// - 718: A Raft node has applied all entries while its worker is still fetching the last one.
 /// - 1137: A delayed `NICK` from a client's previous connection closes its current connection.
 /// - 1446: In a compressed block, an erased text appears as the prefix of another text.
-const REGRESSION_SEEDS: [u64; 7] = [191, 213, 294, 436, 718, 1137, 1446];
+const REGRESSION_SEEDS: [u64; 8] = [90, 191, 213, 294, 436, 718, 1137, 1446];
 
 fn seed_count() -> u64 {
     match std::env::var(SEED_COUNT_VAR) {

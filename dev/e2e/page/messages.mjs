@@ -78,16 +78,54 @@ function isPhone(page) {
 export async function useTool(person, beginning, tool) {
   const row = await rowOf(person, beginning);
   const { page } = person;
-  await until(`“${beginning}” is chosen`, async () => {
-    await ((await isPhone(page)) ? page.tap(`${row} .text`) : page.hover(`${row} .text`));
-    return page.ask((chosen) => document.querySelector(chosen) !== null, `${row}[data-chosen]`);
+  const button = `#tool-${tool}`;
+  const select = (pointAt) =>
+    until(`“${beginning}” is chosen`, async () => {
+      await pointAt(`${row} .text`);
+      return page.ask((chosen) => document.querySelector(chosen) !== null, `${row}[data-chosen]`);
+    });
+  if (await isPhone(page)) {
+    await select((text) => page.tap(text));
+    return page.tap(button);
+  }
+  // Hovering can scroll the log close to its end. The log then snaps to the end, and moves the toolbar away from a
+  // click that is in progress.
+  await until(`${button} is pressed`, async () => {
+    await select((text) => page.hover(text));
+    return clickHits(page, button);
   });
-  await push(person, `#tool-${tool}`);
+}
+
+/** Clicks an element, and returns whether the element received the click. */
+async function clickHits(page, selector) {
+  await page.ask((target) => {
+    window.wasClickReceived = false;
+    document.querySelector(target).addEventListener('click', () => (window.wasClickReceived = true), { once: true });
+  }, selector);
+  await page.click(selector);
+  return page.ask(() => window.wasClickReceived);
 }
 
 export async function useMenu(person, beginning, action) {
   await useTool(person, beginning, 'more');
   await push(person, `#message-menu [data-action="${action}"]`);
+}
+
+/**
+ * Pastes into the message field until `isExpected` accepts the pasted text, and returns that text. A single paste can
+ * find the clipboard's previous content, because the page writes to the clipboard asynchronously.
+ */
+export async function pasteUntil({ page, nick }, what, isExpected) {
+  const readDraft = () => page.ask(() => document.getElementById('say').value);
+  const paste = async () => {
+    await page.press('a');
+    await page.press('v');
+    const draft = await readDraft();
+    return isExpected(draft) && draft;
+  };
+  const scene = async () => `found: ${JSON.stringify(await readDraft())}`;
+  await page.click('#say');
+  return until(`${nick} has pasted ${what}`, paste, { scene });
 }
 
 /** Copies the link to a message, and returns it. Reads the clipboard by pasting into the message field. */
@@ -98,12 +136,7 @@ export async function copyLink(person, beginning) {
   await page.press('a');
   await page.press('c');
   await useMenu(person, beginning, 'link');
-  await page.click('#say');
-  const link = await until('the link is pasted', async () => {
-    await page.press('a');
-    await page.press('v');
-    return page.ask(() => /^http.*message=.*/.exec(document.getElementById('say').value)?.[0]);
-  });
+  const link = await pasteUntil(person, 'a message link', (draft) => /^http.*message=/.test(draft));
   await page.write('#say', '');
   return link;
 }

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 
-import { becomes, hasDraft, hasMessages, reads, rowOf, useMenu } from '../messages.mjs';
+import { becomes, hasDraft, hasMessages, pasteUntil, reads, rowOf, useMenu } from '../messages.mjs';
 
 export const name = 'long-messages';
 export const title = 'pasted text arrives, folds and copies as it was written, within the limits';
@@ -63,9 +63,6 @@ async function sendPasted(person, text) {
   await person.page.press('Enter');
 }
 
-async function pastes(person, text) {
-  await person.page.click('#say');
-  await person.page.press('a');
-  await person.page.press('v');
-  await hasDraft(person, text);
+function pastes(person, text) {
+  return pasteUntil(person, JSON.stringify(text), (draft) => draft === text);
 }

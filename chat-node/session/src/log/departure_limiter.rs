@@ -5,7 +5,7 @@
 //!
 //! A session holds its nick while its departure waits, as it would if the departure waited in the log.
 
-use std::{collections::VecDeque, mem};
+use std::collections::VecDeque;
 
 use chat_state::{
     command::{Command, DisconnectAction},
@@ -82,17 +82,20 @@ impl DepartureLimiter {
     ) {
         while self.in_flight.pop_front_if(|departure| !departure.is_in_flight(directory, now)).is_some() {}
         self.release_oldest(MAX_DEPARTURES_IN_FLIGHT - self.in_flight.len(), requests);
-        let candidates = mem::replace(requests, Vec::with_capacity(requests.len()));
-        for (shard, request) in candidates {
-            let departure = Departure::from_request(&request, directory, now);
-            if departure.is_some() && self.in_flight.len() == MAX_DEPARTURES_IN_FLIGHT {
-                self.waiting.push_back(request);
-            } else {
-                self.in_flight.extend(departure);
-                requests.push((shard, request));
-            }
-        }
+        let excess: Vec<_> =
+            requests.extract_if(.., |(_, request)| !self.try_admit(request, directory, now)).collect();
+        self.waiting.extend(excess.into_iter().map(|(_, request)| request));
         self.release_oldest(self.waiting.len().saturating_sub(MAX_WAITING_DEPARTURES), requests);
+    }
+
+    /// Returns whether `request` may enter the log now. If it is a departure and may enter, counts it as in flight.
+    fn try_admit(&mut self, request: &Request, directory: &Directory, now: Now) -> bool {
+        let Some(departure) = Departure::from_request(request, directory, now) else { return true };
+        let is_below_limit = self.in_flight.len() < MAX_DEPARTURES_IN_FLIGHT;
+        if is_below_limit {
+            self.in_flight.push_back(departure);
+        }
+        is_below_limit
     }
 
     /// Moves all queued departures to `requests`, regardless of the limit.

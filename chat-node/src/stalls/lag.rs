@@ -36,7 +36,7 @@ impl LagMeter {
 /// Distinguishes slow readers from readers that have stopped.
 #[derive(Default)]
 pub(super) struct ProgressMeter {
-    /// The streams of each reader at the previous check.
+    /// The progress at the previous check, indexed by reader and then by stream.
     previous: Vec<Vec<StreamProgress>>,
 }
 

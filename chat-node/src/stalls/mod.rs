@@ -121,8 +121,7 @@ impl HealthMeter {
         let worker_streams = worker_streams(&shared_state.worker_pool, &log);
         let worker_lag = self.workers.check(&worker_streams.concat(), now);
         let lag = reader_lag + worker_lag;
-        let has_stopped_worker = self.worker_progress.check(&worker_streams);
-        let worker_stall_lag = if has_stopped_worker { STALL_LAG } else { ADVANCING_WORKERS_STALL_LAG };
+        let worker_stall_lag = self.check_worker_progress(&worker_streams);
         if self.finished_heartbeats != log.finished_heartbeats {
             self.finished_heartbeats = log.finished_heartbeats;
             self.last_heartbeat_at = Some(now);
@@ -150,6 +149,12 @@ impl HealthMeter {
         };
         Health::Stuck(if self.has_slow_disk { StallCause::SlowDisk } else { cause })
     }
+
+    /// Records the workers' progress, and returns the lag at which they count as stalled.
+    fn check_worker_progress(&mut self, worker_streams: &[Vec<StreamProgress>]) -> Duration {
+        let has_stopped_worker = self.worker_progress.check(worker_streams);
+        if has_stopped_worker { STALL_LAG } else { ADVANCING_WORKERS_STALL_LAG }
+    }
 }
 
 /// Returns each worker's progress in every shard, relative to the entries that the node has read.
@@ -165,6 +170,16 @@ fn worker_streams(pool: &WorkerPool, log: &LogStatus) -> Vec<Vec<StreamProgress>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_worker_may_lag_longer_than_a_stopped_worker() {
+        let mut meter = HealthMeter::default();
+        let mut stall_lag =
+            |offset| meter.check_worker_progress(&[vec![StreamProgress { offset, end: 100 }]]);
+        stall_lag(10);
+        assert_eq!(stall_lag(11), ADVANCING_WORKERS_STALL_LAG);
+        assert_eq!(stall_lag(11), STALL_LAG);
+    }
 
     #[test]
     fn the_lag_meter_can_reach_the_longest_stall_lag() {

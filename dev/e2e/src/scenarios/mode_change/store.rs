@@ -1,12 +1,13 @@
 //! A Valkey or Redis server outside the cluster, which a scenario can make full.
 
-use std::{net::SocketAddr, process::Stdio};
+use std::net::SocketAddr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use harness::{process::Process, valkey};
+use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    process::{Child, Command},
     time::timeout,
 };
 
@@ -18,24 +19,16 @@ const PASSWORD: &str = "only-for-tests";
 /// The running server. Dropping this value stops it.
 pub(super) struct ExternalStore {
     address: SocketAddr,
-    _server: Child,
+    _server: Process,
+    _directory: TempDir,
 }
 
 impl ExternalStore {
     pub(super) fn start(world: &World) -> Result<Self> {
         let address = world.cluster.free_host_address()?;
-        let (ip, port) = (address.ip().to_string(), address.port().to_string());
-        let args = ["--bind", &ip, "--port", &port, "--requirepass", PASSWORD, "--save", ""];
-        let binary = &world.binaries.valkey_server;
-        let server = Command::new(binary)
-            // The binary may be Debian's `redis-check-rdb`, which acts as a server only under another name.
-            .arg0("redis-server")
-            .args(args)
-            .stdout(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .with_context(|| format!("cannot start {}", binary.display()))?;
-        Ok(Self { address, _server: server })
+        let directory = TempDir::new()?;
+        let server = valkey::start(address, directory.path(), &["--requirepass", PASSWORD])?;
+        Ok(Self { address, _server: server, _directory: directory })
     }
 
     pub(super) fn url(&self) -> String {

@@ -3,8 +3,8 @@
 //! Only messages, read markers and the steps of a sign-in during a [storm](super::sign_in_batcher) wake a subset of the
 //! nodes. Any other request wakes all nodes.
 //!
-//! The proposing node is always woken, and a woken node reads all shards. A client that joins,
-//! signs in or resumes therefore sees everything that was acknowledged earlier.
+//! The proposing node is always woken, and a woken node reads all shards. A client that joins, signs in or resumes
+//! therefore sees everything that was acknowledged earlier.
 
 use chat_state::{
     channels::action::UserAction,

@@ -172,6 +172,9 @@ impl Scenario {
     }
 
     /// Returns whether `track` must stop after this scenario has failed.
+    ///
+    /// A failure always stops the scenario's own track. Another track continues only if both tracks are concurrent
+    /// tracks, which use separate rooms, and the failed scenario was not [exclusive](Flag::Exclusive).
     fn failure_stops(&self, track: Track) -> bool {
         let is_concurrent = |track| CONCURRENT_TRACK_GROUPS.iter().any(|group| group.contains(&track));
         let affects_whole_cluster = self.has_flag(Flag::Exclusive) || !is_concurrent(self.track);

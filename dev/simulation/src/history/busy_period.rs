@@ -16,7 +16,8 @@ const BUSY_PERIOD_MESSAGES: usize = 130;
 /// The `maxMessages` of the busy period. It exceeds the minimum share, so that a flood is never the only
 /// author of its channel.
 const BUSY_PERIOD_MAX_MESSAGES: u32 = 60;
-/// Number of messages that [`World::refill_history`] adds. It is enough for several authors in most shards.
+/// Number of messages that [`World::refill_history`] adds. With this many, most shards hold messages of
+/// several authors.
 const REFILL_MESSAGES: usize = 60;
 /// Time that the room gets to receive the `QUIT` commands.
 const DEPARTURE_MS: u64 = 1_000;

@@ -11,8 +11,8 @@ const REQUEST_RESUME: [&str; 2] = ["CAP REQ :batch message-tags chatroom.dev/res
 
 /// Pauses the directory shard's log, and lets a crowd leave. Half of the crowd quits, and half loses its connection.
 ///
-/// Returns the room, and the connection of an account that stays. That client sends `before_sign_in` and `after_sign_in`
-/// around its registration.
+/// Returns the room, and the connection of a bystander who stays. `before_sign_in` and `after_sign_in` are the IRC lines
+/// that the bystander sends before and after signing in.
 fn room_that_a_crowd_leaves(before_sign_in: &[&str], after_sign_in: &[&str]) -> (Room, ConnectionId) {
     let mut room = new_room();
     room.manage_account("bystander", Some("correct-horse"));

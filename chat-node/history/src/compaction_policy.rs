@@ -3,7 +3,7 @@
 //! Adjacent segments are merged by size-tiered compaction. A single segment is rewritten to purge deleted or
 //! expired messages.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{cmp::Reverse, ops::Range, sync::Arc, time::Duration};
 
 use chat_catalog::segment::Segment;
 use chat_state::{channels::history::Retention, planted_bug};
@@ -130,10 +130,10 @@ pub(crate) fn due_compactions(
             .map(|segments| DueCompaction { segments, purpose: Purpose::Merge }),
     );
 
-    // Third, purge deleted and expired text, starting with the segment that has waited longest. In an idle shard, a
+    // Third, purge deleted and expired text, starting with the least recently filtered segment. In an idle shard, a
     // segment can become due again after its purge, and must not starve the segments that follow it.
     let mut purges = rewrites(Purpose::Purge, &|segment| needs_purge(segment, retention, options));
-    purges.sort_by_key(|purge| segments[purge.segments.start].filtered_ms);
+    purges.sort_by_key(|purge| Reverse(time_since_filtered(&segments[purge.segments.start], retention)));
     compactions.extend(purges);
 
     // Last, shrink segments that consist largely of removed messages.
@@ -148,6 +148,12 @@ pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) 
     (retention.max_bytes / SEGMENT_SIZE_DIVISOR).clamp(options.inline_compaction_bytes, MAX_SEGMENT_BYTES)
 }
 
+/// Returns the time since removed messages were last filtered out of a segment. If that time lies in the future because
+/// the clock was wrong, returns the distance to it, so that the segment's purge is not postponed until then.
+fn time_since_filtered(segment: &Segment, retention: &Retention) -> Duration {
+    Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms))
+}
+
 /// Returns whether a segment should be rewritten to physically remove deleted or expired messages.
 ///
 /// The rewrite is delayed by half of `options.purge_within`, so that it covers many removals at once. A small
@@ -156,7 +162,7 @@ pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) 
 fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions) -> bool {
     planted_bug!(ErasedTextRetained => return false);
     let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());
-    let age = Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms));
+    let age = time_since_filtered(segment, retention);
     let may_have_evicted_text =
         segment.filtered_at < retention.latest_eviction_in(segment.after, segment.through);
     let may_have_deleted_text =

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -63,12 +63,37 @@ spec:
 
 /// Evaluates a PromQL expression and returns the sample values.
 async fn query_prometheus(cluster: &Cluster, expression: &str) -> Result<Vec<Value>> {
+    Ok(query_series(cluster, expression).await?.iter().map(|series| series["value"][1].clone()).collect())
+}
+
+/// Returns the series that `expression` selects, with their labels and current values.
+async fn query_series(cluster: &Cluster, expression: &str) -> Result<Vec<Value>> {
     let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let path =
-        format!("/api/v1/namespaces/monitoring/pods/prometheus:9090/proxy/api/v1/query?query={encoded}");
+    get_list(cluster, &format!("query?query={encoded}"), "result").await
+}
+
+/// Sends a request to the Prometheus API, and returns the list `field` of the response's data.
+async fn get_list(cluster: &Cluster, request: &str, field: &str) -> Result<Vec<Value>> {
+    let path = format!("/api/v1/namespaces/monitoring/pods/prometheus:9090/proxy/api/v1/{request}");
     let response: Value = serde_json::from_str(&cluster.kubectl(&["get", "--raw", &path]).await?)?;
-    let values = response["data"]["result"].as_array().context("Prometheus returns no result")?;
-    Ok(values.iter().map(|value| value["value"][1].clone()).collect())
+    let list = response["data"][field].as_array();
+    list.cloned().with_context(|| format!("the response of Prometheus has no `{field}`: {response}"))
+}
+
+/// Waits until Prometheus has evaluated every rule group again. Before that, the absence of alerts proves nothing.
+async fn wait_for_rule_evaluation(cluster: &Cluster) -> Result<()> {
+    let earlier_groups = get_list(cluster, "rules", "groups").await?;
+    ensure!(!earlier_groups.is_empty(), "Prometheus has loaded no rules from {ALERTS_PATH}");
+    cluster
+        .wait_until("the alerting rules are evaluated", WAIT_TIMEOUT, || async {
+            let groups = get_list(cluster, "rules", "groups").await?;
+            let mut pairs = groups.iter().zip(&earlier_groups);
+            let stale = pairs.find(|(group, earlier)| group["lastEvaluation"] == earlier["lastEvaluation"]);
+            Ok(stale.map_or(Ok(()), |(group, _)| {
+                Err(format!("the group {} is not evaluated yet", group["name"]))
+            }))
+        })
+        .await
 }
 
 pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<String> {
@@ -92,14 +117,13 @@ pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<St
     cluster.kubectl_with_input(&["apply", "--namespace", namespace, "-f", "-"], &policy).await?;
     cluster.apply(&prometheus_manifests(&image)).await?;
     let room = format!("{{namespace=\"{namespace}\", chatroom=\"{SINGLE_NODE_ROOM_NAME}\"}}");
-    // The operator's own series have no namespace. The rooms of other tracks are closed to Prometheus, or broken on purpose.
+    // Matches this track's namespace, and series without a namespace, such as the operator's `up`. The rooms of other
+    // tracks block Prometheus, or are broken on purpose.
     let own_series = format!("{{namespace=~\"{namespace}|\"}}");
     for (expression, expected) in [
         (format!("chatroom_operator_room_ready{room}"), "1"),
         (format!("count(chat_connections{room}) > bool 0"), "1"),
         (format!("min(up{own_series})"), "1"),
-        // This includes pending alerts, because most rules fire only after minutes.
-        (format!("count(ALERTS{own_series}) or vector(0)"), "0"),
     ] {
         cluster
             .wait_until(&format!("{expression} is {expected}"), WAIT_TIMEOUT, || async {
@@ -108,6 +132,15 @@ pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<St
             })
             .await?;
     }
+    wait_for_rule_evaluation(&cluster).await?;
+    cluster
+        .wait_until("no alert is active", WAIT_TIMEOUT, || async {
+            // This includes pending alerts, because most rules fire only after minutes.
+            let alerts = query_series(&cluster, &format!("ALERTS{own_series}")).await?;
+            let names: Vec<_> = alerts.iter().map(|alert| alert["metric"]["alertname"].to_string()).collect();
+            Ok(if names.is_empty() { Ok(()) } else { Err(names.join(", ")) })
+        })
+        .await?;
 
     cluster.delete_namespaces(&["monitoring"]).await?;
     cluster.kubectl(&["delete", "clusterrole,clusterrolebinding", "e2e-prometheus"]).await?;

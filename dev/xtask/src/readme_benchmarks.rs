@@ -20,28 +20,31 @@ use crate::{
     up::CLUSTER_ROOT_PURPOSE,
 };
 
-/// The program that runs a benchmark.
+/// The xtask subcommand that runs a benchmark on its own.
 #[derive(Clone, Copy)]
-enum Program {
-    /// `bench`, which starts local processes.
+enum Subcommand {
+    /// Runs the `bench` binary, which starts local processes.
     Bench,
-    /// `e2e`, which starts the development cluster.
-    Cluster,
+    /// Runs the `e2e` binary, which starts the development cluster.
+    Numbers,
+    /// Runs the `e2e` binary too. Its defaults equal the benchmark's arguments.
+    Failover,
 }
 
 struct Benchmark {
     /// The benchmark's heading in the report, and part of the name of its results file.
     name: &'static str,
-    program: Program,
+    subcommand: Subcommand,
+    /// The arguments of the binary that the subcommand runs.
     arguments: &'static [&'static str],
 }
 
 const BENCHMARKS: [Benchmark; 5] = [
-    Benchmark { name: "commit", program: Program::Bench, arguments: &["commit"] },
-    Benchmark { name: "idle", program: Program::Bench, arguments: &["idle", "--seconds=15"] },
+    Benchmark { name: "commit", subcommand: Subcommand::Bench, arguments: &["commit"] },
+    Benchmark { name: "idle", subcommand: Subcommand::Bench, arguments: &["idle", "--seconds=15"] },
     Benchmark {
         name: "audience",
-        program: Program::Bench,
+        subcommand: Subcommand::Bench,
         arguments: &[
             "audience",
             "--size=100000",
@@ -50,10 +53,14 @@ const BENCHMARKS: [Benchmark; 5] = [
             "--time-limit=1500",
         ],
     },
-    Benchmark { name: "running-rooms", program: Program::Cluster, arguments: &["--running-rooms=1000"] },
+    Benchmark {
+        name: "running-rooms",
+        subcommand: Subcommand::Numbers,
+        arguments: &["--running-rooms=1000"],
+    },
     Benchmark {
         name: "failover",
-        program: Program::Cluster,
+        subcommand: Subcommand::Failover,
         arguments: &["--failover-runs=3", "--long-runs=1"],
     },
 ];
@@ -61,7 +68,7 @@ const BENCHMARKS: [Benchmark; 5] = [
 pub(crate) fn run() -> Result<()> {
     root::obtain(CLUSTER_ROOT_PURPOSE)?;
     requirements::install_for_tests(false)?;
-    let conditions = describe_commit_and_host()?;
+    let commit_and_host = describe_commit_and_host()?;
     // Everything is compiled first, so that no compiler runs beside a measurement.
     build::with_thorough_config(&["devcluster", "e2e"])?;
     let tools = Tools::default().with_nats_server(&Runner::default())?.with_etcd()?;
@@ -71,7 +78,7 @@ pub(crate) fn run() -> Result<()> {
     let report_path = results_dir()?.join("readme.md");
     let mut report =
         File::create(&report_path).with_context(|| format!("cannot write {}", report_path.display()))?;
-    writeln!(report, "# Benchmarks of the README\n\n{conditions}")?;
+    writeln!(report, "# Benchmarks of the README\n\n{commit_and_host}")?;
     for benchmark in &BENCHMARKS {
         let results_path = benchmark.run(&bench, &tools).with_context(|| {
             format!(
@@ -90,26 +97,29 @@ pub(crate) fn run() -> Result<()> {
 impl Benchmark {
     /// Returns the command that repeats only this benchmark.
     fn command_line(&self) -> String {
-        let subcommand = match self.program {
-            Program::Bench => "bench",
-            Program::Cluster => "numbers --",
-        };
-        format!("cargo xtask {subcommand} {}", self.arguments.join(" "))
+        let arguments = self.arguments.join(" ");
+        match self.subcommand {
+            Subcommand::Bench => format!("cargo xtask bench {arguments}"),
+            Subcommand::Failover => "cargo xtask failover".to_owned(),
+            Subcommand::Numbers => format!("cargo xtask numbers -- {arguments}"),
+        }
     }
 
     /// Runs the benchmark, and returns the path of its results.
     fn run(&self, bench: &Path, tools: &Tools) -> Result<PathBuf> {
         print_heading(&format!("the benchmark `{}`", self.name));
         let file_name = format!("readme-{}.md", self.name);
-        match self.program {
+        match self.subcommand {
             // Root is needed for the memory limits of `audience`.
-            Program::Bench => {
+            Subcommand::Bench => {
                 tools
                     .add_to_env(Cmd::new(bench).args(self.arguments))?
                     .elevated()
                     .run_and_save_output(&file_name)?;
             }
-            Program::Cluster => check::run_cluster_benchmarks(&file_name, self.arguments)?,
+            Subcommand::Numbers | Subcommand::Failover => {
+                check::run_cluster_benchmarks(&file_name, self.arguments)?
+            }
         }
         Ok(results_dir()?.join(file_name))
     }

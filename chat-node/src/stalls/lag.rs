@@ -33,23 +33,24 @@ impl LagMeter {
     }
 }
 
-/// Distinguishes slow readers from readers that have stopped.
+/// Distinguishes slow workers from workers that have stopped.
 #[derive(Default)]
 pub(super) struct ProgressMeter {
-    /// The progress at the previous check, indexed by reader and then by stream.
+    /// The progress at the previous check, indexed by worker and then by stream.
     previous: Vec<Vec<StreamProgress>>,
 }
 
 impl ProgressMeter {
-    /// Returns whether any reader has stopped: it had unread entries at the previous check, and has read none since.
-    pub(super) fn check(&mut self, readers: &[Vec<StreamProgress>]) -> bool {
+    /// Records the progress, and returns whether any worker has stopped: it had unread entries at the previous check,
+    /// and has read none since.
+    pub(super) fn detect_stopped_worker(&mut self, workers: &[Vec<StreamProgress>]) -> bool {
         let has_stopped = |(previous, current): (&Vec<StreamProgress>, &Vec<StreamProgress>)| {
             let was_behind = previous.iter().any(|stream| stream.offset < stream.end);
             was_behind && previous.iter().zip(current).all(|(before, now)| before.offset == now.offset)
         };
-        let has_stopped_reader = self.previous.iter().zip(readers).any(has_stopped);
-        self.previous = readers.to_vec();
-        has_stopped_reader
+        let has_stopped_worker = self.previous.iter().zip(workers).any(has_stopped);
+        self.previous = workers.to_vec();
+        has_stopped_worker
     }
 }
 
@@ -76,10 +77,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_reader_with_unread_entries_can_have_stopped() {
+    fn only_a_worker_with_unread_entries_can_have_stopped() {
         let mut meter = ProgressMeter::default();
-        let mut check =
-            |offsets: [u64; 2]| meter.check(&offsets.map(|offset| vec![StreamProgress { offset, end: 100 }]));
+        let mut check = |offsets: [u64; 2]| {
+            meter.detect_stopped_worker(&offsets.map(|offset| vec![StreamProgress { offset, end: 100 }]))
+        };
         assert!(!check([10, 10]), "first check");
         assert!(!check([11, 50]), "both are slow");
         assert!(check([11, 100]), "the first has stopped");

@@ -152,7 +152,7 @@ impl HealthMeter {
 
     /// Records the workers' progress, and returns the lag at which they count as stalled.
     fn check_worker_progress(&mut self, worker_streams: &[Vec<StreamProgress>]) -> Duration {
-        let has_stopped_worker = self.worker_progress.check(worker_streams);
+        let has_stopped_worker = self.worker_progress.detect_stopped_worker(worker_streams);
         if has_stopped_worker { STALL_LAG } else { ADVANCING_WORKERS_STALL_LAG }
     }
 }

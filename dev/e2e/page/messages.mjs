@@ -88,8 +88,8 @@ export async function useTool(person, beginning, tool) {
     await select((text) => page.tap(text));
     return page.tap(button);
   }
-  // Hovering can scroll the log close to its end. The log then snaps to the end, and moves the toolbar away from a
-  // click that is in progress.
+  // Hovering can scroll the message list close to its end. The list then snaps to the end and moves the toolbar during
+  // the click, so retry until the click hits.
   await until(`${button} is pressed`, async () => {
     await select((text) => page.hover(text));
     return clickHits(page, button);

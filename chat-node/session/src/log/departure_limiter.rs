@@ -20,8 +20,9 @@ use crate::types::Now;
 /// enough to amortize the cost of a log entry.
 const MAX_DEPARTURES_IN_FLIGHT: usize = 128;
 
-/// Maximum number of queued departures. Beyond it, the oldest departures enter the log regardless of the limit in flight.
-/// Otherwise the queue would grow for as long as clients leave faster than a slow log commits their departures.
+/// Maximum number of queued departures. If the queue is longer, its oldest departures enter the log even though
+/// [`MAX_DEPARTURES_IN_FLIGHT`] is reached. Without this bound, the queue would grow for as long as clients leave faster
+/// than a slow log commits their departures.
 const MAX_WAITING_DEPARTURES: usize = 32_768;
 
 /// Time after which a departure no longer counts as in flight, so that a lost request cannot block the queue.
@@ -47,8 +48,8 @@ impl Departure {
     ///
     /// Two kinds of departure are exempt:
     /// - The client is expected to resume soon, because it was asked to reconnect or was already resuming.
-    /// - The account relies on playback, because it is always on or its client cannot resume. Playback starts at the
-    ///   departure, and would omit the messages that overtook the departure.
+    /// - The session is signed in, and either the account is always on or the client cannot resume. The account's next
+    ///   client is sent only the messages after the departure, so it would miss messages that overtook the departure.
     fn from_request(request: &Request, directory: &Directory, now: Now) -> Option<Self> {
         let Command::Directory(command) = &request.command else { return None };
         let DirectoryAction::Disconnect { session, generation, action, .. } = DirectoryAction::from(command)

@@ -292,8 +292,8 @@ struct Runner {
 
 /// Builds the images and runs the selected scenarios.
 ///
-/// A failure stops its own track, and the tracks that need the cluster for themselves. The concurrent tracks continue,
-/// unless the failed scenario may have left the cluster broken.
+/// A failure stops its own track, and every track that runs after the concurrent tracks. The other concurrent tracks
+/// continue, unless the failed scenario was exclusive or part of the setup.
 pub async fn run(world: &mut World, selected: Vec<Scenario>, schedule: Schedule) -> Result<RunSummary> {
     install::build_images(world).await?;
     let run = Runner {
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_spares_only_the_concurrent_tracks_that_it_cannot_affect() {
+    fn only_unrelated_concurrent_tracks_continue_after_a_failure() {
         let stops = |name, track| ALL.iter().any(|it| it.name == name && it.failure_stops(track));
         assert!(!stops("pod_is_deleted", Track::Team));
         assert!(stops("pod_is_deleted", Track::SingleNode));

@@ -10,7 +10,7 @@ use crate::{
     world::{Activity, World},
 };
 
-const MAX_BUSY_PERIOD_MS: u64 = 5_000;
+const MAX_WRITE_PHASE_MS: u64 = 5_000;
 /// Number of messages that end the busy period. It is more than twice the minimum share of a channel.
 const BUSY_PERIOD_MESSAGES: usize = 130;
 /// The `maxMessages` of the busy period. It exceeds the minimum share, so that a flood is never the only
@@ -44,10 +44,10 @@ impl World {
         self.run_until(|world| world.is_settled())
     }
 
-    /// Lets the clients write until the room has stored `count` messages in total, or the busy period times out.
+    /// Lets the clients write until the room has stored `count` messages in total, or for at most [`MAX_WRITE_PHASE_MS`].
     fn write_until_message_count(&mut self, count: usize) -> Result<(), Violation> {
         self.activity = Activity::Clients;
-        self.run_until_or_timeout(MAX_BUSY_PERIOD_MS, |world| {
+        self.run_until_or_timeout(MAX_WRITE_PHASE_MS, |world| {
             world.reference.history.all_messages().count() >= count
         })?;
         Ok(())

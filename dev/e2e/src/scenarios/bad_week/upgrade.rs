@@ -44,8 +44,8 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     let new_level = chat_features::FeatureLevel::SUPPORTED.0.into();
     ensure!(
         new_level > old_level,
-        "the last release already has feature level {old_level}, so this scenario cannot test a held level. \
-         Pass the checkout of an older release as --last-release"
+        "the last release already has feature level {old_level}, so this scenario cannot test an upgrade that raises \
+         the level. Set --last-release to the checkout of an older release"
     );
     check_rooms(&mut rooms, &old_image, old_level).await.context("before the upgrade")?;
 

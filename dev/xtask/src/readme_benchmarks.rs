@@ -118,7 +118,7 @@ impl Benchmark {
                     .run_and_save_output(&file_name)?;
             }
             Subcommand::Numbers | Subcommand::Failover => {
-                check::run_cluster_benchmarks(&file_name, self.arguments)?
+                check::run_cluster_benchmarks(&file_name, self.arguments)?;
             }
         }
         Ok(results_dir()?.join(file_name))

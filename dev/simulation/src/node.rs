@@ -427,7 +427,7 @@ impl Node {
                     log.enqueue_requests(worker, waiting, env);
                 } else if let (Some(handle), Some(subscriber)) = (self.log.handle(), &sim_worker.subscriber) {
                     if let LogBackend::Store(store) = backend {
-                        store.hints.record_sender_positions(&sim_worker.worker, &waiting);
+                        store.hints.record_sender_state(&sim_worker.worker, &waiting);
                     }
                     handle.append_requests(&sim_worker.worker, subscriber.id(), waiting);
                 }

@@ -93,7 +93,7 @@ impl SignInBatcher {
         &mut self.batch
     }
 
-    fn is_storm(&self, room: &RoomView) -> bool {
+    pub(crate) fn is_storm(&self, room: &RoomView) -> bool {
         room.now.monotonic_ms < self.storm_ends_ms
     }
 }

@@ -40,6 +40,11 @@ impl Worker {
         wakeup_hint_for(&self.room, requests.iter().filter(may_wake_other_nodes))
     }
 
+    /// Returns whether there is a storm of sign-ins, during which the steps of a sign-in wake no other node.
+    pub fn has_sign_in_storm(&self) -> bool {
+        self.clients.proposals.sign_in_batcher.is_storm(&self.room)
+    }
+
     /// Handles a committed log entry. Each shard's entries must arrive in order and without gaps.
     pub fn on_committed(&mut self, shard: ShardId, entry: &Arc<Entry>, now: Now) {
         self.on_committed_with(shard, entry, now, |_, _, _| {});

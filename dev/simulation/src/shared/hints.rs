@@ -1,13 +1,15 @@
 //! Simulates hints, the notifications that tell chat nodes to read new entries from the store.
 //!
 //! Hints may be lost, delayed or duplicated. A hint must list every node on which its sender knew of a
-//! recipient.
+//! recipient. The steps of a sign-in during a storm are exempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chat_session::Worker;
 use chat_state::{
+    channels::action::UserAction as ChannelUserAction,
     command::{ChannelCommand, Command, DirectoryCommand, Target},
+    directory::{DirectoryAction, UserAction},
     entry::{Entry, Origin, Proposal, Request},
     event::EventKind,
     hint::Hint,
@@ -31,6 +33,8 @@ pub(crate) struct Hints {
     arrivals: BTreeMap<Incarnation, Vec<u64>>,
     /// For each request, how far the submitting worker had read the target shard at the time of submission.
     sender_positions: BTreeMap<(SessionId, Generation, u32), Position>,
+    /// The nodes that have submitted requests during a storm of sign-ins.
+    nodes_with_storms: BTreeSet<Incarnation>,
     /// Number of times that a waiting node was woken by a new-entry notification.
     pub(crate) received: u64,
     /// Number of times that a node timed out while waiting for a new-entry notification.
@@ -70,11 +74,15 @@ impl Hints {
     /// Records how far `worker` had read each target shard when it submitted `requests`.
     ///
     /// This determines which channel members the worker could have known of, and therefore had to notify.
-    pub(crate) fn record_sender_positions(
+    /// Also records whether the worker has a storm of sign-ins.
+    pub(crate) fn record_sender_state(
         &mut self,
         worker: &Worker,
         requests: &BTreeMap<ShardId, Vec<Request>>,
     ) {
+        if worker.has_sign_in_storm() {
+            self.nodes_with_storms.extend(worker.incarnation());
+        }
         for (shard, requests) in requests.iter().filter(|(shard, _)| !shard.is_directory()) {
             let position = worker.channels()[usize::from(shard.0) - 1].position();
             self.sender_positions
@@ -113,6 +121,10 @@ impl Hints {
     }
 
     fn nodes_to_wake(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Vec<Incarnation> {
+        let has_had_storm = self.nodes_with_storms.contains(&proposal.producer.incarnation);
+        if has_had_storm && may_be_sign_in_step(&proposal.command) {
+            return Vec::new();
+        }
         let (directory, seen) = (&reference.directory, proposal.directory_position);
         let Some(recipients) = self.recipients(proposal, reference) else {
             return directory.nodes().map(|(node, _)| node).filter(|node| node.0 <= seen.0).collect();
@@ -158,6 +170,18 @@ impl Hints {
             Command::Directory(DirectoryCommand::MarkRead { .. }) => Some(vec![origin.user]),
             _ => None,
         }
+    }
+}
+
+/// Returns whether `command` is of a kind that a simulated client causes while it signs in.
+fn may_be_sign_in_step(command: &Command) -> bool {
+    match command {
+        Command::Directory(command) => matches!(
+            DirectoryAction::from(command),
+            DirectoryAction::Open { .. }
+                | DirectoryAction::User(UserAction::AllowShards { .. } | UserAction::MarkRead { .. })
+        ),
+        command => matches!(ChannelUserAction::of(command), Some(ChannelUserAction::Join(_))),
     }
 }
 

@@ -25,8 +25,10 @@ const MIN_SEEDS_FOR_COVERAGE: u64 = 50;
 /// - 436: A retried direct message is stored for two successive users of one account.
 /// - 718: A Raft node has applied all entries while its worker is still fetching the last one.
 /// - 1137: A delayed `NICK` from a client's previous connection closes its current connection.
+/// - 1161: Clients queue up on a stalled node, and cause a storm of sign-ins.
 /// - 1446: In a compressed block, an erased text appears as the prefix of another text.
-const REGRESSION_SEEDS: [u64; 8] = [90, 191, 213, 294, 436, 718, 1137, 1446];
+/// - 1892: A restored backup lacks the departure of a user whom `NAMES` had already omitted.
+const REGRESSION_SEEDS: [u64; 10] = [90, 191, 213, 294, 436, 718, 1137, 1161, 1446, 1892];
 
 fn seed_count() -> u64 {
     match std::env::var(SEED_COUNT_VAR) {

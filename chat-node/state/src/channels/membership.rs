@@ -64,6 +64,9 @@ impl ChannelShard {
         if self.channels_of(user).count() >= usize::from(limits.channels_per_user) {
             return Err(Refusal::TooManyChannels);
         }
+        if entrant.is_none() {
+            self.forget_stale_account_of_guest(user);
+        }
         let created = found.is_none();
         let id = found.unwrap_or_else(|| self.create_channel(name, folded, 0));
         let joined = self.state.common.next_position();

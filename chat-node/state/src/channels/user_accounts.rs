@@ -103,6 +103,20 @@ impl ChannelShard {
         self.tables.user_accounts.deleted_accounts.get(&account).is_some_and(|end| end.is_erased)
     }
 
+    /// Forgets the account that a joining guest was once signed in to, if the guest is in no channel of this shard.
+    ///
+    /// Member synchronization detects that a user has lost its account, but only visits channel members. If it detected
+    /// the loss after the join, it would check the join restrictions again, although the guest's invitation is used up.
+    pub(super) fn forget_stale_account_of_guest(&mut self, user: UserId) {
+        let has_account = self.known_account_of(user).is_some();
+        if has_account
+            && self.level().supports(Feature::AccountRanks)
+            && self.channels_of(user).next().is_none()
+        {
+            self.tables.user_accounts.accounts.remove(&user);
+        }
+    }
+
     /// Records that `user` is signed in to `account`. Adds the user's current channels to the account's
     /// channel list.
     pub(super) fn link_user_to_account(

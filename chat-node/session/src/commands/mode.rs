@@ -3,6 +3,7 @@
 use chat_features::Feature;
 use chat_protocol::{
     Folded, Line, LineWriter, Mask, casemap,
+    mask::account_pattern,
     mode::{
         ChannelModeChange, ChannelModeItem, FLOOD_LETTER, ListMode, Sign, UserMode, UserModeItem,
         parse_channel_modes, parse_user_modes,
@@ -12,7 +13,8 @@ use chat_protocol::{
 use chat_state::{
     channels::action::UserAction,
     command::{
-        Command, DirectoryCommand, FloodLimit, ListKind, MemberRank, ModeChange, Preference, UserModes,
+        Command, DirectoryCommand, FloodLimit, ListKind, MemberRank, ModeChange, NamedAccount, Preference,
+        UserModes,
     },
     ids::{ShardId, UserId},
 };
@@ -98,7 +100,46 @@ fn handle_channel_mode(cx: &mut CommandContext<'_>, name: &str, line: &Line<'_>)
         }
     }
     let changes = extend_demotions_to_accounts(cx, &channel_ref, remove_overridden_changes(&changes));
+    let changes = renew_exceptions_of_previous_owners(&cx.room.replicas, &channel_ref, changes);
     propose_modes(cx, &channel_ref, changes);
+}
+
+/// Inserts a removal before each addition of an exception that is still listed for a previous owner of an account name.
+///
+/// The listed entry does not apply to the current owner, and the shard would ignore the addition as a duplicate.
+fn renew_exceptions_of_previous_owners(
+    replicas: &Replicas,
+    channel_ref: &ChannelRef,
+    changes: Vec<ModeChange>,
+) -> Vec<ModeChange> {
+    let mut renewed = Vec::new();
+    for change in changes {
+        if let ModeChange::List { list: list @ (ListKind::Exception | ListKind::Invitation), mask, set: true } =
+            &change
+            && is_listed_for_previous_owner(replicas, channel_ref, *list, mask).unwrap_or(false)
+        {
+            renewed.push(ModeChange::List { list: *list, mask: mask.clone(), set: false });
+        }
+        renewed.push(change);
+    }
+    renewed
+}
+
+/// Returns whether `mask` was added to `list` while its account name had a previous owner. Returns `None` if the mask
+/// is not listed, or matches no account name with a previous owner.
+fn is_listed_for_previous_owner(
+    replicas: &Replicas,
+    channel_ref: &ChannelRef,
+    list: ListKind,
+    mask: &str,
+) -> Option<bool> {
+    let name = account_pattern(mask)?;
+    let directory = replicas.directory();
+    let account = NamedAccount { number: directory.account_number(name)?, name: name.into() };
+    let period = directory.previous_owners_period(&account)?;
+    let entries = replicas.channel_by_id(channel_ref.id)?.list(list);
+    let entry = entries.iter().find(|entry| casemap::eq_ignore_case(&entry.mask, mask))?;
+    Some(period.contains(entry.at_ms))
 }
 
 /// Repeats each removal of a rank for the other members of the same account who have that rank.

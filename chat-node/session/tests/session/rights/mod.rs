@@ -39,6 +39,13 @@ const DEFAULT_SEEDS: Range<u64> = 10..14;
 /// Minimum number of seeds at which the test also checks that every rule was exercised. `cargo xtask test` runs
 /// this many.
 const MIN_SEEDS_FOR_COVERAGE: u64 = 44;
+/// Seeds whose stories are always tested, because they contain rare situations:
+///
+/// - 45: A user loses its account to a managed account, is invited as a guest, and joins.
+/// - 108: A device subscribes to pushes while it shares a nick with a device whose address is then banned.
+/// - 198: An exception for an account name is set again after a managed account has taken over the name.
+/// - 368, 493: A member loses the rank that admitted it, and is disconnected at the same time.
+const REGRESSION_STORY_SEEDS: [u64; 5] = [45, 108, 198, 368, 493];
 const STORIES_PER_SEED: u64 = 8;
 const SCENES_PER_RUN: usize = 400;
 const SCENES_PER_DISPLAY_NAME: usize = 10;
@@ -63,7 +70,7 @@ fn joins_and_reads_match_the_permission_model() {
 #[test]
 fn every_right_ends_with_its_source() {
     let mut results = Results::default();
-    for seed in seeds() {
+    for seed in seeds().chain(REGRESSION_STORY_SEEDS).collect::<BTreeSet<_>>() {
         for number in seed * STORIES_PER_SEED..(seed + 1) * STORIES_PER_SEED {
             let mut story = Story::new(number);
             let mut run = Run::new(Setup {

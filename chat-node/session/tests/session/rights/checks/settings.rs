@@ -65,10 +65,13 @@ impl Run {
         if lifetime == "kept" && self.model.channels[name].founder().is_none() {
             self.decisive.insert("a kept channel without a founder".to_owned());
         }
-        // Unspecified: accounts that joined before the upgrade.
+        // Unspecified: accounts that joined before the upgrade, and `ambiguous_accounts`.
         let is_specified = |account: &&str| {
             let account = self.model.account_named(account);
-            account.is_none_or(|account| !self.model.accounts[&account].earlier_channels.contains(name))
+            account.is_none_or(|account| {
+                !self.model.accounts[&account].earlier_channels.contains(name)
+                    && !self.model.channels[name].ambiguous_accounts.contains(&account)
+            })
         };
         let lists = reply.iter().filter_map(|line| line.params_after("ABSENT", &[name])).flatten();
         let listed: BTreeSet<&str> =

@@ -80,7 +80,8 @@ impl Model {
         let presence = self.presences[&self.sessions.get(&device)?.presence];
         let devices = self.devices(|session| self.presences[&session.presence].user == presence.user);
         let is_always_on = self.accounts.get(&presence.user).is_some_and(|account| account.is_always_on);
-        (devices == [device] && !is_always_on && presence.first_device == device).then_some(())?;
+        let is_only_device = devices == [device] && !self.has_other_subscriber_at_address_of(device);
+        (is_only_device && !is_always_on && presence.first_device == device).then_some(())?;
         self.end_presences_of(presence.user);
         self.subscriptions.remove(&device);
         Some(())

@@ -83,6 +83,9 @@ pub(crate) struct Channel {
     pub(super) former_members: Option<FormerMembers>,
     /// The accounts that have joined, and have neither parted nor been kicked.
     pub(super) joined_accounts: BTreeSet<User>,
+    /// The accounts that lost the basis of their membership and were disconnected at the same time. Whether they count
+    /// as absent members is unspecified, because it depends on which of the two the server handles first.
+    pub(crate) ambiguous_accounts: BTreeSet<User>,
     /// The accounts that bypass `+i`, or `None` if `+i` is not set.
     pub(super) invite_passes: Option<BTreeSet<User>>,
     /// The channel key and the accounts that may join without it, or `None` if `+k` is not set.

@@ -30,6 +30,13 @@ impl Model {
         self.subscriptions.retain(|_, subscription| subscription.presence.user != account);
     }
 
+    /// Returns whether another device subscribed while it shared a presence that has the address of `device`.
+    pub(super) fn has_other_subscriber_at_address_of(&self, device: Device) -> bool {
+        let mut subscriptions = self.subscriptions.iter();
+        subscriptions
+            .any(|(other, subscription)| *other != device && subscription.presence.first_device == device)
+    }
+
     pub(super) fn active_subscriptions(&self) -> impl Iterator<Item = (Device, Presence)> {
         self.subscriptions.iter().filter_map(|(device, Subscription { presence, token_owner })| {
             let is_signed_in = token_owner.is_none_or(|owner| self.is_device_token_valid(owner));

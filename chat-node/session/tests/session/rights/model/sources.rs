@@ -94,6 +94,9 @@ impl Model {
         if has_lost_basis {
             let Some(basis) = self.basis_of_join(id, name, None) else {
                 self.channel(name).members.remove(&id);
+                if !self.may_stay(presence) {
+                    self.channel(name).ambiguous_accounts.insert(presence.user);
+                }
                 let others = self.memberships(presence.user, name);
                 let is_last = others
                     .iter()
@@ -104,7 +107,9 @@ impl Model {
                 return;
             };
             member.basis = basis;
+            // A user who is being disconnected gains no lasting access.
             if basis != Basis::ServerOperator
+                && self.may_stay(presence)
                 && let Some(account) = self.accounts.get_mut(&presence.user)
             {
                 account.channels.insert(name);

@@ -4,6 +4,7 @@
 //! disks.
 
 use std::{
+    collections::BTreeSet,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
@@ -17,6 +18,7 @@ use fixtures::StoreServer;
 use harness::{
     node::{Node, NodeSpec},
     process::find_program,
+    valkey,
 };
 use tempfile::TempDir;
 
@@ -29,6 +31,7 @@ use crate::{
         stores::{JetStreamProtocol, RedisProtocol},
     },
     nats,
+    process::read_version,
     room::{Room, config_without_rate_limit},
     table,
 };
@@ -82,6 +85,16 @@ impl SystemUnderTest {
             Self::SingleNode => Some((Self::Room { nodes: 1, shards: SingleNode::SHARDS }, "0.95, 1.05")),
             Self::Room { .. } => None,
         }
+    }
+
+    /// Returns the version that the server reports, or `None` if the server is a chat node.
+    fn peer_version(&self) -> Result<Option<String>> {
+        let command = match self {
+            Self::Redis => valkey::server_command()?,
+            Self::JetStream { program, .. } | Self::Etcd { program } => Command::new(program),
+            Self::SingleNode | Self::Room { .. } => return Ok(None),
+        };
+        read_version(command).map(Some)
     }
 }
 
@@ -142,6 +155,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         ensure!(rows.iter().any(|row| row.name.contains(words)), "--only {words:?} matches no system");
     }
     rows.retain(|row| options.only.is_empty() || options.only.iter().any(|words| row.name.contains(words)));
+    let mut peer_versions = BTreeSet::new();
+    for row in &rows {
+        peer_versions.extend(row.subject.peer_version()?);
+    }
     for round in 0..options.rounds {
         eprintln!("round {} of {}", round + 1, options.rounds);
         for turn in 0..rows.len() {
@@ -161,6 +178,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
          (lowest–highest).",
         options.rounds
     );
+    for version in &peer_versions {
+        println!("- {version}");
+    }
     print!("\nFlushed to one disk:\n\n{}", render_table(&rows, Durability::OneDisk));
     print!("\nFlushed to the disks of a majority:\n\n{}", render_table(&rows, Durability::Quorum));
     println!();

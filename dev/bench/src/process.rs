@@ -6,6 +6,14 @@ use anyhow::{Context, Result};
 use nix::time::ClockId;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
+use crate::load::RESPONSE_TIMEOUT;
+
+/// Runs `command` with `--version`, and returns the first line of its output.
+pub(crate) fn read_version(mut command: Command) -> Result<String> {
+    let output = harness::process::output(command.arg("--version"), "", RESPONSE_TIMEOUT)?;
+    Ok(str::from_utf8(&output.stdout)?.lines().next().unwrap_or_default().to_owned())
+}
+
 /// Returns a command that runs `program` in the network namespace of the process `pid`.
 pub(crate) fn command_in_netns(pid: u32, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("nsenter");

@@ -12,7 +12,7 @@ use anyhow::Result;
 use contract::config::{LogConfig, SecureTcpListener};
 use harness::{
     node::{Node, NodeSpec},
-    process::{self, Process},
+    process::Process,
     reserve, valkey,
 };
 use rustls::ClientConfig;
@@ -30,6 +30,7 @@ use crate::{
         tls,
     },
     ngircd,
+    process::read_version,
     room::config_without_pings,
 };
 
@@ -67,7 +68,7 @@ impl ServerKind {
 
     /// Returns a description of the server's durability, version and settings for the report.
     pub(super) fn describe(&self) -> Result<String> {
-        let (mut command, settings, more) = match self {
+        let (command, settings, more) = match self {
             Self::BareLoop => {
                 return Ok(
                     "stores nothing. One blocking read, then one write for each reader; in the WebSocket tables, \
@@ -86,8 +87,7 @@ impl ServerKind {
             Self::Nats(program) => (Command::new(program), NATS_SETTINGS, "GOMAXPROCS=1, no replies"),
             Self::Ngircd(program) => (Command::new(program), ngircd::SETTINGS, "the publisher has mode +F"),
         };
-        let output = process::output(command.arg("--version"), "", RESPONSE_TIMEOUT)?;
-        let version = str::from_utf8(&output.stdout)?.lines().next().unwrap_or_default();
+        let version = read_version(command)?;
         Ok(format!("stores nothing. {version}; `{}`; {more}", settings.trim().replace('\n', "; ")))
     }
 }

@@ -5,12 +5,12 @@ use std::{fs, net::SocketAddr, process::Command};
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use harness::{
-    process::{self, Process, find_program},
+    process::{Process, find_program},
     reserve,
 };
 use tempfile::TempDir;
 
-use crate::{audience::options::value_name, load::RESPONSE_TIMEOUT, ngircd};
+use crate::{audience::options::value_name, ngircd, process::read_version};
 
 const INSPIRCD_SETTINGS: &str = r#"<connect allow="*" timeout="600" pingfreq="86400" hardsendq="16M" softsendq="16M" recvq="1M" threshold="1000000" commandrate="1000000" fakelag="no" localmax="1000000" globalmax="1000000" limit="1000000" resolvehostnames="no" useident="no">
 <performance somaxconn="4096" softlimit="1000000" netbuffersize="65534" clonesonconnect="no">
@@ -32,8 +32,7 @@ pub(in crate::audience) enum Peer {
 impl Peer {
     /// Returns the server's version and settings for the report.
     pub(in crate::audience) fn describe(self) -> Result<String> {
-        let output = process::output(self.command()?.arg("--version"), "", RESPONSE_TIMEOUT)?;
-        let version = str::from_utf8(&output.stdout)?.lines().next().unwrap_or_default();
+        let version = read_version(self.command()?)?;
         let (settings, more) = match self {
             Self::Ngircd => (
                 ngircd::SETTINGS,

@@ -148,8 +148,10 @@ pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) 
     (retention.max_bytes / SEGMENT_SIZE_DIVISOR).clamp(options.inline_compaction_bytes, MAX_SEGMENT_BYTES)
 }
 
-/// Returns the time since removed messages were last filtered out of a segment. If that time lies in the future because
-/// the clock was wrong, returns the distance to it, so that the segment's purge is not postponed until then.
+/// Returns the time since removed messages were last filtered out of a segment.
+///
+/// If the segment's timestamp is in the future because the clock was wrong, returns the absolute difference, so that
+/// the purge does not wait until that timestamp.
 fn time_since_filtered(segment: &Segment, retention: &Retention) -> Duration {
     Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms))
 }

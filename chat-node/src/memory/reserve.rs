@@ -25,7 +25,7 @@ const MAX_UNMEASURED_EVENTS: u64 = 32_768;
 /// A rough estimate of a shard's growth per event. A large shard is measured again when it may have used up the
 /// reserve for its growth.
 ///
-/// A measurement encodes the whole shard, so measuring at a fixed interval of events would make the cost of a
+/// A measurement encodes the whole shard, so measuring after a fixed number of events would make the cost of a
 /// sign-in storm quadratic.
 const GROWTH_BYTES_PER_EVENT: u64 = 100;
 /// Time after which the recorded size of a shard is outdated if the shard has changed at all. A single event can delete

@@ -36,6 +36,8 @@ pub(crate) struct ReferenceReplica {
     /// Messages that were committed but later lost from the log. Each message is identified by its first
     /// word.
     lost_messages: BTreeSet<String>,
+    /// Users whose departure was committed, but later lost from the log.
+    users_with_lost_departure: BTreeSet<UserId>,
     loss_count: u64,
     pub(crate) directory: Directory,
     /// The state of each channel shard. Shard `n` is at index `n - 1`.
@@ -62,6 +64,7 @@ impl ReferenceReplica {
             initial_lineage: lineage,
             applied_entries: Vec::new(),
             lost_messages: BTreeSet::new(),
+            users_with_lost_departure: BTreeSet::new(),
             loss_count: 0,
             directory: Directory::new(lineage),
             channels: (1..=shards).map(|n| ChannelShard::new(ShardId(n), shards, lineage)).collect(),
@@ -270,6 +273,10 @@ impl ReferenceReplica {
             self.apply(*shard, entry)?;
         }
         self.loss_count = before.loss_count + 1;
+        self.users_with_lost_departure = before.users_with_lost_departure;
+        let restored_users = self.directory.users().map(|(user, _)| user);
+        self.users_with_lost_departure
+            .extend(restored_users.filter(|user| before.directory.user(*user).is_none()));
         self.lost_messages = before.lost_messages;
         self.lost_messages.extend(
             before.message_locations.into_keys().filter(|text| !self.message_locations.contains_key(text)),
@@ -280,6 +287,11 @@ impl ReferenceReplica {
     /// Returns whether the log has ever lost committed entries.
     pub(crate) fn has_lost_entries(&self) -> bool {
         self.loss_count > 0
+    }
+
+    /// Returns whether `user` left in entries that the log has since lost.
+    pub(crate) fn has_lost_departure(&self, user: UserId) -> bool {
+        self.users_with_lost_departure.contains(&user)
     }
 
     pub(crate) fn has_lost_message(&self, text: &str) -> bool {

@@ -330,18 +330,6 @@ fn username(prefix: &str) -> &str {
     prefix.split_once('!').and_then(|(_, rest)| rest.split_once('@')).map_or(prefix, |(username, _)| username)
 }
 
-/// Returns whether `user` may have left in entries that the log has since lost.
-///
-/// `NAMES` omits a leaving user before the user's `QUIT` is sent. A client that got such a list has seen no lost event,
-/// so it is not told of the loss. The user remains in the log without a connection, until the resume window ends.
-fn may_have_lost_departure(user: UserId, reference: &ReferenceReplica) -> bool {
-    let directory = &reference.directory;
-    let mut sessions = directory.user(user).into_iter().flat_map(|user| &user.sessions);
-    let is_connected =
-        sessions.any(|id| directory.session(*id).is_some_and(|session| !session.is_detached()));
-    reference.has_lost_entries() && !is_connected
-}
-
 /// Checks that a client's view of its nick, its channels and their members matches the log. The client must
 /// have received all events.
 pub(crate) fn check_client_view(
@@ -371,13 +359,19 @@ pub(crate) fn check_client_view(
         .iter()
         .map(|(name, channel)| (name.clone(), channel.members.clone().unwrap_or_default()))
         .collect();
+    // `NAMES` omits a departing user before the user's `QUIT` is sent. If the log then loses the departure, a client that
+    // did not get the `QUIT` has seen no lost event, so it is not told of the loss.
+    let may_be_omitted = |member: UserId| {
+        let username = reference.directory.user(member).map(|member| &member.username);
+        let has_seen_quit = username.is_some_and(|username| view.quit_usernames.contains(username));
+        reference.has_lost_departure(member) && !has_seen_quit
+    };
     let mut channels = BTreeMap::new();
     for channel in reference.channels.iter().flat_map(chat_state::channels::ChannelShard::channels) {
         if channel.member(user).is_some() {
             let name = channel.name.to_ascii_lowercase();
             let is_seen = |member| seen.get(&name).is_some_and(|members| members.contains(&nick(member)));
-            let is_expected =
-                |member: &UserId| is_seen(*member) || !may_have_lost_departure(*member, reference);
+            let is_expected = |member: &UserId| is_seen(*member) || !may_be_omitted(*member);
             let members: BTreeSet<String> = channel.members.users().filter(is_expected).map(nick).collect();
             channels.insert(name, members);
         }

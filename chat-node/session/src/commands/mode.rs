@@ -100,14 +100,15 @@ fn handle_channel_mode(cx: &mut CommandContext<'_>, name: &str, line: &Line<'_>)
         }
     }
     let changes = extend_demotions_to_accounts(cx, &channel_ref, remove_overridden_changes(&changes));
-    let changes = renew_exceptions_of_previous_owners(&cx.room.replicas, &channel_ref, changes);
+    let changes = replace_stale_account_exceptions(&cx.room.replicas, &channel_ref, changes);
     propose_modes(cx, &channel_ref, changes);
 }
 
-/// Inserts a removal before each addition of an exception that is still listed for a previous owner of an account name.
+/// Replaces the ban and invite exceptions that were set for a previous owner of an account name, by inserting a removal
+/// before the addition.
 ///
-/// The listed entry does not apply to the current owner, and the shard would ignore the addition as a duplicate.
-fn renew_exceptions_of_previous_owners(
+/// The old entry does not apply to the current owner, and the shard would ignore the addition as a duplicate.
+fn replace_stale_account_exceptions(
     replicas: &Replicas,
     channel_ref: &ChannelRef,
     changes: Vec<ModeChange>,
@@ -116,7 +117,7 @@ fn renew_exceptions_of_previous_owners(
     for change in changes {
         if let ModeChange::List { list: list @ (ListKind::Exception | ListKind::Invitation), mask, set: true } =
             &change
-            && is_listed_for_previous_owner(replicas, channel_ref, *list, mask).unwrap_or(false)
+            && is_listed_for_previous_owner(replicas, channel_ref, *list, mask)
         {
             renewed.push(ModeChange::List { list: *list, mask: mask.clone(), set: false });
         }
@@ -125,21 +126,21 @@ fn renew_exceptions_of_previous_owners(
     renewed
 }
 
-/// Returns whether `mask` was added to `list` while its account name had a previous owner. Returns `None` if the mask
-/// is not listed, or matches no account name with a previous owner.
+/// Returns whether `list` contains the account mask `mask`, and the entry was added while the name belonged to a
+/// previous owner.
 fn is_listed_for_previous_owner(
     replicas: &Replicas,
     channel_ref: &ChannelRef,
     list: ListKind,
     mask: &str,
-) -> Option<bool> {
-    let name = account_pattern(mask)?;
+) -> bool {
     let directory = replicas.directory();
-    let account = NamedAccount { number: directory.account_number(name)?, name: name.into() };
-    let period = directory.previous_owners_period(&account)?;
-    let entries = replicas.channel_by_id(channel_ref.id)?.list(list);
-    let entry = entries.iter().find(|entry| casemap::eq_ignore_case(&entry.mask, mask))?;
-    Some(period.contains(entry.at_ms))
+    let Some(name) = account_pattern(mask) else { return false };
+    let Some(number) = directory.account_number(name) else { return false };
+    let period = directory.previous_owners_period(&NamedAccount { number, name: name.into() });
+    replicas.channel_by_id(channel_ref.id).is_some_and(|channel| {
+        channel.list(list).iter().any(|entry| entry.is_account_mask_from_period(name, period))
+    })
 }
 
 /// Repeats each removal of a rank for the other members of the same account who have that rank.

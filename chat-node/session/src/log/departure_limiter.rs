@@ -48,8 +48,9 @@ impl Departure {
     ///
     /// Two kinds of departure are exempt:
     /// - The client is expected to resume soon, because it was asked to reconnect or was already resuming.
-    /// - The session is signed in, and either the account is always on or the client cannot resume. The account's next
-    ///   client is sent only the messages after the departure, so it would miss messages that overtook the departure.
+    /// - The session is signed in, and either the account is always on or the client cannot resume. Playback for the
+    ///   account's next client starts at the departure's log entry, so it would omit the messages that were committed
+    ///   while the departure was queued.
     fn from_request(request: &Request, directory: &Directory, now: Now) -> Option<Self> {
         let Command::Directory(command) = &request.command else { return None };
         let DirectoryAction::Disconnect { session, generation, action, .. } = DirectoryAction::from(command)

@@ -40,8 +40,8 @@ impl Worker {
         wakeup_hint_for(&self.room, requests.iter().filter(may_wake_other_nodes))
     }
 
-    /// Returns whether there is a storm of sign-ins, during which the steps of a sign-in wake no other node.
-    pub fn has_sign_in_storm(&self) -> bool {
+    /// Returns whether this worker is in a sign-in storm. During a storm, sign-in requests do not wake other nodes.
+    pub fn is_in_sign_in_storm(&self) -> bool {
         self.clients.proposals.sign_in_batcher.is_storm(&self.room)
     }
 

@@ -173,7 +173,7 @@ impl ChannelShard {
         let is_listed = |kind| {
             channel.list(kind).iter().any(|entry| {
                 let is_inherited =
-                    person.account.is_some_and(|name| is_account_mask_from_period(entry, name, inherited));
+                    person.account.is_some_and(|name| entry.is_account_mask_from_period(name, inherited));
                 person.matches(&entry.mask) && !is_inherited
             })
         };
@@ -294,7 +294,7 @@ impl ChannelShard {
     pub(super) fn revoke_account_access(&mut self, account: AccountNumber, ended: &DeletedAccount) {
         self.tables.account_channels.remove_account(account);
         let names_account =
-            |entry: &ListEntry| is_account_mask_from_period(entry, &ended.name, Some(ended.name_period));
+            |entry: &ListEntry| entry.is_account_mask_from_period(&ended.name, Some(ended.name_period));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {
             self.remove_invitation(channel, PersonId::Account(account));
             self.tables.registry.remove_former_account(channel, account);
@@ -307,9 +307,11 @@ impl ChannelShard {
     }
 }
 
-/// Returns whether `entry` is a mask that matches only the account `name`, and was added during `period`.
-/// Returns `false` if `period` is `None`.
-fn is_account_mask_from_period(entry: &ListEntry, name: &str, period: Option<Period>) -> bool {
-    period.is_some_and(|period| period.contains(entry.at_ms))
-        && account_pattern(&entry.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))
+impl ListEntry {
+    /// Returns whether this entry matches only the account `name`, and was added during `period`.
+    /// Returns `false` if `period` is `None`.
+    pub fn is_account_mask_from_period(&self, name: &str, period: Option<Period>) -> bool {
+        period.is_some_and(|period| period.contains(self.at_ms))
+            && account_pattern(&self.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))
+    }
 }

@@ -105,11 +105,11 @@ impl ChannelShard {
 
     /// Forgets the account that a joining guest was once signed in to, if the guest is in no channel of this shard.
     ///
-    /// Member synchronization detects that a user has lost its account, but only visits channel members. If it detected
-    /// the loss after the join, it would check the join restrictions again, although the guest's invitation is used up.
+    /// `sync_member` removes such a stale link too, but runs only for channel members. After the join, `sync_member`
+    /// would check the join restrictions again and kick the guest, because the join has used up the invitation.
     pub(super) fn forget_stale_account_of_guest(&mut self, user: UserId) {
-        let has_account = self.known_account_of(user).is_some();
-        if has_account
+        let has_stale_link = self.known_account_of(user).is_some();
+        if has_stale_link
             && self.level().supports(Feature::AccountRanks)
             && self.channels_of(user).next().is_none()
         {

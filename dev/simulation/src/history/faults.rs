@@ -84,8 +84,8 @@ impl World {
         self.check_all_histories()
     }
 
-    /// Returns the host of a node that accepts clients, or `None` if there is no such node or the feature level
-    /// does not support erasure.
+    /// Returns the index in `node_slots` of a node that accepts clients. Returns `None` if there is no such node, or
+    /// if the feature level does not support erasing a user's messages.
     fn find_node_that_can_erase(&self) -> Option<usize> {
         if !self.reference.lowest_feature_level().supports(Feature::HistorySegments) {
             return None;

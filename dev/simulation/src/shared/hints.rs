@@ -3,7 +3,7 @@
 //! Hints may be lost, delayed or duplicated. A hint must list every node on which its sender knew of a
 //! recipient. The steps of a sign-in during a storm are exempt.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chat_session::Worker;
 use chat_state::{
@@ -33,8 +33,8 @@ pub(crate) struct Hints {
     arrivals: BTreeMap<Incarnation, Vec<u64>>,
     /// For each request, how far the submitting worker had read the target shard at the time of submission.
     sender_positions: BTreeMap<(SessionId, Generation, u32), Position>,
-    /// The nodes that have submitted requests during a storm of sign-ins.
-    nodes_with_storms: BTreeSet<Incarnation>,
+    /// The sign-in steps that workers submitted during a sign-in storm. They need not wake other nodes.
+    storm_requests: Vec<Request>,
     /// Number of times that a waiting node was woken by a new-entry notification.
     pub(crate) received: u64,
     /// Number of times that a node timed out while waiting for a new-entry notification.
@@ -74,14 +74,15 @@ impl Hints {
     /// Records how far `worker` had read each target shard when it submitted `requests`.
     ///
     /// This determines which channel members the worker could have known of, and therefore had to notify.
-    /// Also records whether the worker has a storm of sign-ins.
+    /// Also records the sign-in steps among `requests`, if the worker is in a sign-in storm.
     pub(crate) fn record_sender_state(
         &mut self,
         worker: &Worker,
         requests: &BTreeMap<ShardId, Vec<Request>>,
     ) {
-        if worker.has_sign_in_storm() {
-            self.nodes_with_storms.extend(worker.incarnation());
+        if worker.is_in_sign_in_storm() {
+            let steps = requests.values().flatten().filter(|request| may_be_sign_in_step(request));
+            self.storm_requests.extend(steps.cloned());
         }
         for (shard, requests) in requests.iter().filter(|(shard, _)| !shard.is_directory()) {
             let position = worker.channels()[usize::from(shard.0) - 1].position();
@@ -121,8 +122,9 @@ impl Hints {
     }
 
     fn nodes_to_wake(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Vec<Incarnation> {
-        let has_had_storm = self.nodes_with_storms.contains(&proposal.producer.incarnation);
-        if has_had_storm && may_be_sign_in_step(&proposal.command) {
+        let is_proposed =
+            |request: &Request| request.origin == proposal.origin && request.command == proposal.command;
+        if self.storm_requests.iter().any(is_proposed) {
             return Vec::new();
         }
         let (directory, seen) = (&reference.directory, proposal.directory_position);
@@ -173,9 +175,13 @@ impl Hints {
     }
 }
 
-/// Returns whether `command` is of a kind that a simulated client causes while it signs in.
-fn may_be_sign_in_step(command: &Command) -> bool {
-    match command {
+/// Returns whether `request` is of a kind that a simulated client causes while it signs in. The requests of a client
+/// that has resumed never count, but the age of the session is not checked.
+fn may_be_sign_in_step(request: &Request) -> bool {
+    if request.origin.is_some_and(|origin| origin.generation != Generation(1)) {
+        return false;
+    }
+    match &request.command {
         Command::Directory(command) => matches!(
             DirectoryAction::from(command),
             DirectoryAction::Open { .. }

@@ -27,7 +27,7 @@ enum Subcommand {
     Bench,
     /// Runs the `e2e` binary, which starts the development cluster.
     Numbers,
-    /// Runs the `e2e` binary too. Its defaults equal the benchmark's arguments.
+    /// Runs the `e2e` binary. `cargo xtask failover` passes this benchmark's arguments by default.
     Failover,
 }
 

@@ -83,7 +83,10 @@ async fn get_list(cluster: &Cluster, request: &str, field: &str) -> Result<Vec<V
 /// Waits until Prometheus has evaluated every rule group again. Before that, the absence of alerts proves nothing.
 async fn wait_for_rule_evaluation(cluster: &Cluster) -> Result<()> {
     let earlier_groups = get_list(cluster, "rules", "groups").await?;
-    ensure!(!earlier_groups.is_empty(), "Prometheus has loaded no rules from {ALERTS_PATH}");
+    ensure!(
+        !earlier_groups.is_empty(),
+        "Prometheus has loaded no rules from {ALERTS_PATH}. Check the file with `promtool check rules`"
+    );
     cluster
         .wait_until("the alerting rules are evaluated", WAIT_TIMEOUT, || async {
             let groups = get_list(cluster, "rules", "groups").await?;

@@ -75,7 +75,8 @@ impl Model {
         self.settings.insert(setting).then_some(())
     }
 
-    /// Bans the address of a device. Unspecified: the effect on the user's devices at other addresses.
+    /// Bans the address of a device. Unspecified: the effect on the user's devices at other addresses, and on other
+    /// devices' push subscriptions that are recorded under this address.
     fn ban_address(&mut self, device: Device) -> Option<()> {
         let presence = self.presences[&self.sessions.get(&device)?.presence];
         let devices = self.devices(|session| self.presences[&session.presence].user == presence.user);

@@ -83,8 +83,8 @@ pub(crate) struct Channel {
     pub(super) former_members: Option<FormerMembers>,
     /// The accounts that have joined, and have neither parted nor been kicked.
     pub(super) joined_accounts: BTreeSet<User>,
-    /// The accounts that lost the basis of their membership and were disconnected at the same time. Whether they count
-    /// as absent members is unspecified, because it depends on which of the two the server handles first.
+    /// The accounts that lost the right to be in the channel, and were disconnected by the same change. Whether they
+    /// remain offline members is unspecified: it depends on whether the server kicks or disconnects them first.
     pub(crate) ambiguous_accounts: BTreeSet<User>,
     /// The accounts that bypass `+i`, or `None` if `+i` is not set.
     pub(super) invite_passes: Option<BTreeSet<User>>,
@@ -208,6 +208,7 @@ impl Model {
         if let Some(account) = self.accounts.get_mut(&user).filter(|_| basis != Basis::ServerOperator) {
             account.channels.insert(name);
             channel.joined_accounts.insert(user);
+            channel.ambiguous_accounts.remove(&user);
             if let Some((_, passes)) = channel.key.as_mut().filter(|(key, _)| Some(*key) == given) {
                 passes.insert(user);
             }

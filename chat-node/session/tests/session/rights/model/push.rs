@@ -30,7 +30,9 @@ impl Model {
         self.subscriptions.retain(|_, subscription| subscription.presence.user != account);
     }
 
-    /// Returns whether another device subscribed while it shared a presence that has the address of `device`.
+    /// Returns whether another device's push subscription is recorded under the IP address of `device`.
+    ///
+    /// Devices that share a nick have the address of the first of them, so a ban on that address affects them all.
     pub(super) fn has_other_subscriber_at_address_of(&self, device: Device) -> bool {
         let mut subscriptions = self.subscriptions.iter();
         subscriptions

@@ -7,6 +7,7 @@ use host::root;
 
 use crate::{
     build,
+    check::Tools,
     cmd::{Cmd, print_heading},
     requirements,
 };
@@ -34,6 +35,11 @@ impl Arguments {
         }
     }
 
+    /// Returns whether the benchmark compares a room with NATS or etcd.
+    fn needs_peers(&self) -> bool {
+        self.args.first().is_some_and(|name| matches!(name.as_str(), "commit" | "fanout"))
+    }
+
     /// Returns the name of the results file. The name is derived from the arguments, so that different
     /// benchmarks do not overwrite each other's results.
     fn results_file_name(&self) -> String {
@@ -54,9 +60,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         root::obtain("to limit the memory of the chat nodes with a cgroup")?;
     }
     requirements::install_for_tests(false)?;
+    let tools = if arguments.needs_peers() { Tools::compile_benchmark_peers()? } else { Tools::default() };
     // `bench` looks for `chat-node` in its own directory.
     build::Binaries::build_release()?;
-    let bench = Cmd::new(build::build_bench()?).args(&arguments.args);
+    let bench = tools.add_to_env(Cmd::new(build::build_bench()?).args(&arguments.args))?;
     print_heading("the benchmark");
     let bench = if needs_root { bench.elevated() } else { bench };
     bench.run_and_save_output(&arguments.results_file_name())

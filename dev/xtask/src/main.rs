@@ -93,7 +93,7 @@ enum Command {
         long_runs: u8,
     },
     /// Run all benchmarks of the README's performance table, and write the results to `target/benchmarks/readme.md`.
-    /// Takes more than an hour, and replaces a running development cluster.
+    /// Takes about an hour, and replaces a running development cluster.
     ReadmeBenchmarks,
     /// Test the README's commands on a fresh, minimal Debian system. Takes more than an hour.
     ///

@@ -16,7 +16,6 @@ use crate::{
     check::{self, Tools},
     cmd::{Cmd, print_heading, results_dir},
     requirements,
-    runner::Runner,
     up::CLUSTER_ROOT_PURPOSE,
 };
 
@@ -71,7 +70,7 @@ pub(crate) fn run() -> Result<()> {
     let commit_and_host = describe_commit_and_host()?;
     // Everything is compiled first, so that no compiler runs beside a measurement.
     build::with_thorough_config(&["devcluster", "e2e"])?;
-    let tools = Tools::default().with_nats_server(&Runner::default())?.with_etcd()?;
+    let tools = Tools::compile_benchmark_peers()?;
     Binaries::build_release()?;
     let bench = build::build_bench()?;
 

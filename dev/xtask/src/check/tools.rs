@@ -9,12 +9,12 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::packages;
 use crate::{
     build,
-    cmd::{Cmd, target_dir},
+    cmd::{Cmd, print_heading, target_dir},
     requirements::GO,
     runner::{LONG_TIMEOUT, Runner},
 };
@@ -31,8 +31,6 @@ pub(super) const LYCHEE: CondaTool = CondaTool { program: "lychee", package: "ly
 pub(super) const ZIG: CondaTool = CondaTool { program: "zig", package: "zig>=0.15,<0.16" };
 /// The `age` tool, which tests use to decrypt backups. The package also contains `age-keygen`.
 const AGE: CondaTool = CondaTool { program: "age", package: "age>=1.2,<2" };
-/// The etcd server, with which `bench commit` compares a stateful room.
-const ETCD: CondaTool = CondaTool { program: "etcd", package: "etcd>=3.4,<3.8" };
 const HELM: CondaTool = CondaTool { program: "helm", package: "kubernetes-helm>=4.2,<4.4" };
 const NEXTEST: CondaTool = CondaTool { program: "cargo-nextest", package: "cargo-nextest>=0.9.132,<0.10" };
 /// SeaweedFS, which tests use as an S3-compatible server.
@@ -44,6 +42,10 @@ const NEXTEST_VERSION: &str = "0.9.132";
 /// Path of the Go module that pins the nats-server version. Packaged versions are too old for the NATS
 /// cluster tests.
 const NATS_GO_MODULE: &str = "chat-node/stores/jetstream/nats-server";
+/// Path of the Go module that pins the versions of nats-server and etcd for the benchmarks.
+const BENCHMARK_PEERS_GO_MODULE: &str = "dev/bench/peers";
+const NATS_GO_PACKAGE: &str = "github.com/nats-io/nats-server/v2";
+const ETCD_GO_PACKAGE: &str = "go.etcd.io/etcd/server/v3";
 
 /// Path of the file that pins the Python libraries with which the tests post to webhooks.
 const WEBHOOK_SENDER_REQUIREMENTS: &str = "chat-node/tests/server/hooks/requirements.txt";
@@ -107,11 +109,19 @@ impl Tools {
         Ok(tools)
     }
 
-    /// Adds etcd to the set of tools, and installs it if necessary. The `devcluster` binary must already be built.
-    pub(crate) fn with_etcd(mut self) -> Result<Self> {
-        self.programs
-            .push(ETCD.install()?.context("etcd is missing. Put it into PATH, or install micromamba")?);
-        Ok(self)
+    /// Compiles the nats-server and etcd with which the benchmarks compare a room, and returns them as a set of tools.
+    ///
+    /// The tests use an older nats-server, which would be an unfair peer: its flushed writes are ten times slower.
+    pub(crate) fn compile_benchmark_peers() -> Result<Self> {
+        build::build_devcluster()?;
+        print_heading("compiling nats-server and etcd");
+        let mut tools = Self::default().with_go()?;
+        for (name, package) in [("nats-server", NATS_GO_PACKAGE), ("etcd", ETCD_GO_PACKAGE)] {
+            let program = compiled_tools_dir()?.join("benchmark-peers").join(name);
+            tools.compile_go_package(BENCHMARK_PEERS_GO_MODULE, package, &program)?;
+            tools.programs.push(program);
+        }
+        Ok(tools)
     }
 
     /// Adds nats-server to the set of tools.
@@ -177,23 +187,19 @@ impl Tools {
     /// test.
     fn compile_nats_server(&self) -> Result<PathBuf> {
         let program = compiled_tools_dir()?.join("nats-server");
+        self.compile_go_package(NATS_GO_MODULE, NATS_GO_PACKAGE, &program)?;
+        Ok(program)
+    }
+
+    /// Compiles the version of `package` that the Go module in the directory `module` pins, into the file `program`.
+    fn compile_go_package(&self, module: &str, package: &str, program: &Path) -> Result<()> {
         self.add_to_env(Cmd::new("nice"))?
-            .args([
-                "go",
-                "build",
-                "-C",
-                NATS_GO_MODULE,
-                "-mod=readonly",
-                "-trimpath",
-                "-buildvcs=false",
-                "-o",
-            ])
-            .args([program.as_os_str(), "github.com/nats-io/nats-server/v2".as_ref()])
+            .args(["go", "build", "-C", module, "-mod=readonly", "-trimpath", "-buildvcs=false", "-o"])
+            .args([program.as_os_str(), package.as_ref()])
             .env("GOWORK", "off")
             .env("GOFLAGS", "")
             .env("CGO_ENABLED", "0")
-            .run()?;
-        Ok(program)
+            .run()
     }
 }
 

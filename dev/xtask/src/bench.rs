@@ -35,9 +35,9 @@ impl Arguments {
         }
     }
 
-    /// Returns whether the benchmark compares a room with NATS or etcd.
-    fn needs_peers(&self) -> bool {
-        self.args.first().is_some_and(|name| matches!(name.as_str(), "commit" | "fanout"))
+    /// Returns whether the benchmark compares a room with both NATS and etcd.
+    fn needs_nats_and_etcd(&self) -> bool {
+        self.args.first().is_some_and(|name| name == "commit")
     }
 
     /// Returns the name of the results file. The name is derived from the arguments, so that different
@@ -60,7 +60,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         root::obtain("to limit the memory of the chat nodes with a cgroup")?;
     }
     requirements::install_for_tests(false)?;
-    let tools = if arguments.needs_peers() { Tools::compile_benchmark_peers()? } else { Tools::default() };
+    let tools =
+        if arguments.needs_nats_and_etcd() { Tools::compile_nats_and_etcd()? } else { Tools::default() };
     // `bench` looks for `chat-node` in its own directory.
     build::Binaries::build_release()?;
     let bench = tools.add_to_env(Cmd::new(build::build_bench()?).args(&arguments.args))?;

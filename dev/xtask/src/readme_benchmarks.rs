@@ -70,7 +70,7 @@ pub(crate) fn run() -> Result<()> {
     let commit_and_host = describe_commit_and_host()?;
     // Everything is compiled first, so that no compiler runs beside a measurement.
     build::with_thorough_config(&["devcluster", "e2e"])?;
-    let tools = Tools::compile_benchmark_peers()?;
+    let tools = Tools::compile_nats_and_etcd()?;
     Binaries::build_release()?;
     let bench = build::build_bench()?;
 

@@ -111,17 +111,17 @@ impl Tools {
 
     /// Compiles the nats-server and etcd with which the benchmarks compare a room, and returns them as a set of tools.
     ///
-    /// The tests use an older nats-server, which would be an unfair peer: its flushed writes are ten times slower.
-    pub(crate) fn compile_benchmark_peers() -> Result<Self> {
+    /// The tests use nats-server 2.12, which would make the comparison unfair: with `sync_interval: always`, it has less
+    /// than a tenth of the throughput of 2.15.
+    pub(crate) fn compile_nats_and_etcd() -> Result<Self> {
         build::build_devcluster()?;
         print_heading("compiling nats-server and etcd");
-        let mut tools = Self::default().with_go()?;
-        for (name, package) in [("nats-server", NATS_GO_PACKAGE), ("etcd", ETCD_GO_PACKAGE)] {
-            let program = compiled_tools_dir()?.join("benchmark-peers").join(name);
-            tools.compile_go_package(BENCHMARK_PEERS_GO_MODULE, package, &program)?;
-            tools.programs.push(program);
-        }
-        Ok(tools)
+        let tools = Self::default().with_go()?;
+        let directory = compiled_tools_dir()?.join("benchmark-peers");
+        let (nats_server, etcd) = (directory.join("nats-server"), directory.join("etcd"));
+        tools.compile_go_package(BENCHMARK_PEERS_GO_MODULE, NATS_GO_PACKAGE, &nats_server)?;
+        tools.compile_go_package(BENCHMARK_PEERS_GO_MODULE, ETCD_GO_PACKAGE, &etcd)?;
+        Ok(Self { programs: vec![etcd], nats_server: Some(nats_server) })
     }
 
     /// Adds nats-server to the set of tools.

@@ -211,7 +211,7 @@ impl Run {
     fn check_channels(&self, device: Device) -> Result<(), Violation> {
         let account = &self.model.accounts[&self.model.presence_of(device).user];
         let matters = |name: &&str| {
-            self.model.channel_history(device, name).is_none() && !account.earlier_channels.contains(name)
+            self.model.channel_history(device, name).is_none() && !account.unspecified_channels.contains(name)
         };
         let lists =
             self.clients.all[&device].inbox.iter().filter_map(|line| line.params_after("CHANNELS", &[]));

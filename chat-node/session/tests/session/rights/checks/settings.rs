@@ -69,7 +69,7 @@ impl Run {
         let is_specified = |account: &&str| {
             let account = self.model.account_named(account);
             account.is_none_or(|account| {
-                !self.model.accounts[&account].earlier_channels.contains(name)
+                !self.model.accounts[&account].unspecified_channels.contains(name)
                     && !self.model.channels[name].ambiguous_accounts.contains(&account)
             })
         };

@@ -94,8 +94,9 @@ pub(crate) struct Account {
     pub(crate) display_name: Option<Name>,
     /// The channels that the web client rejoins for this account.
     pub(crate) channels: BTreeSet<Name>,
-    /// The channels joined before the upgrade, when the server did not track an account's channels.
-    pub(crate) earlier_channels: BTreeSet<Name>,
+    /// The channels that the server may or may not list for the account. They were joined before the upgrade, when the
+    /// server did not track an account's channels, or the account's right to be in them changed as it was disconnected.
+    pub(crate) unspecified_channels: BTreeSet<Name>,
     predates_upgrade: bool,
     /// Whether the account's current or next presence may have started before the upgrade. Messages from that
     /// time belong to the presence, not the account.
@@ -208,7 +209,7 @@ impl Model {
                 self.awaits_upgrade = false;
                 self.lose_connections();
                 for account in self.accounts.values_mut() {
-                    account.earlier_channels = std::mem::take(&mut account.channels);
+                    account.unspecified_channels = std::mem::take(&mut account.channels);
                     (account.predates_upgrade, account.spans_upgrade) = (true, true);
                 }
             }

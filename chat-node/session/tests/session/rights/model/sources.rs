@@ -107,13 +107,18 @@ impl Model {
                 return;
             };
             member.basis = basis;
-            // A user who is being disconnected gains no lasting access.
+            let may_stay = self.may_stay(presence);
             if basis != Basis::ServerOperator
-                && self.may_stay(presence)
                 && let Some(account) = self.accounts.get_mut(&presence.user)
             {
-                account.channels.insert(name);
-                self.channel(name).joined_accounts.insert(presence.user);
+                if may_stay {
+                    account.channels.insert(name);
+                    self.channel(name).joined_accounts.insert(presence.user);
+                } else {
+                    // The server may check the membership again before it disconnects the user, or not at all.
+                    account.unspecified_channels.insert(name);
+                    self.channel(name).ambiguous_accounts.insert(presence.user);
+                }
             }
         }
         self.channel(name).members.insert(id, member);

@@ -1,4 +1,4 @@
-//! Helpers to signal processes and to read their state and resource usage from `/proc`.
+//! Helpers for the processes that a benchmark starts: versions, signals, and state and resource usage from `/proc`.
 
 use std::{collections::BTreeMap, ffi::OsStr, fs, process::Command, time::Duration};
 

@@ -175,8 +175,9 @@ impl Hints {
     }
 }
 
-/// Returns whether `request` is of a kind that a simulated client causes while it signs in. The requests of a client
-/// that has resumed never count, but the age of the session is not checked.
+/// Returns whether `request` could be part of a simulated client's sign-in.
+///
+/// This is an over-approximation: it accepts these kinds of request at any time until the session first resumes.
 fn may_be_sign_in_step(request: &Request) -> bool {
     if request.origin.is_some_and(|origin| origin.generation != Generation(1)) {
         return false;

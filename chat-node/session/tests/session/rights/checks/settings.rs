@@ -65,7 +65,6 @@ impl Run {
         if lifetime == "kept" && self.model.channels[name].founder().is_none() {
             self.decisive.insert("a kept channel without a founder".to_owned());
         }
-        // Unspecified: accounts that joined before the upgrade, and `ambiguous_accounts`.
         let is_specified = |account: &&str| {
             let account = self.model.account_named(account);
             account.is_none_or(|account| {

@@ -207,6 +207,7 @@ impl Model {
         let was_invited_guest = channel.invitations.remove(&presence.guest).is_some();
         if let Some(account) = self.accounts.get_mut(&user).filter(|_| basis != Basis::ServerOperator) {
             account.channels.insert(name);
+            account.unspecified_channels.remove(name);
             channel.joined_accounts.insert(user);
             channel.ambiguous_accounts.remove(&user);
             if let Some((_, passes)) = channel.key.as_mut().filter(|(key, _)| Some(*key) == given) {

@@ -94,8 +94,11 @@ pub(crate) struct Account {
     pub(crate) display_name: Option<Name>,
     /// The channels that the web client rejoins for this account.
     pub(crate) channels: BTreeSet<Name>,
-    /// The channels that the server may or may not list for the account. They were joined before the upgrade, when the
-    /// server did not track an account's channels, or the account's right to be in them changed as it was disconnected.
+    /// The channels in which the server may or may not count the account as a member, until the account joins again.
+    /// There are two causes:
+    ///
+    /// - The account joined before the upgrade, when the server did not track an account's channels.
+    /// - One change both disconnected the account and ended the right that admitted it, but another right admits it too.
     pub(crate) unspecified_channels: BTreeSet<Name>,
     predates_upgrade: bool,
     /// Whether the account's current or next presence may have started before the upgrade. Messages from that
@@ -209,7 +212,7 @@ impl Model {
                 self.awaits_upgrade = false;
                 self.lose_connections();
                 for account in self.accounts.values_mut() {
-                    account.unspecified_channels = std::mem::take(&mut account.channels);
+                    account.unspecified_channels.append(&mut account.channels);
                     (account.predates_upgrade, account.spans_upgrade) = (true, true);
                 }
             }

@@ -89,7 +89,9 @@ impl Model {
                 let previous_rank = self.channels[name].access.get(&account).copied();
                 // Unspecified before the upgrade, because older levels do not demote a member whose entry is lowered.
                 let demotes_member = rank < previous_rank && !self.memberships(account, name).is_empty();
-                (!(demotes_member && self.awaits_upgrade)).then_some(())?;
+                if demotes_member && self.awaits_upgrade {
+                    return None;
+                }
                 self.channel(name).access.remove(&account);
                 self.channel(name).access.extend(rank.map(|rank| (account, rank)));
                 for id in self.memberships(account, name) {

@@ -117,7 +117,6 @@ impl Model {
                 } else {
                     // The server may check the membership again before it disconnects the user, or not at all.
                     account.unspecified_channels.insert(name);
-                    self.channel(name).ambiguous_accounts.insert(presence.user);
                 }
             }
         }

@@ -105,9 +105,9 @@ impl ChannelShard {
 
     /// Forgets the account that a joining guest was once signed in to, if the guest is in no channel of this shard.
     ///
-    /// A shard's link from a user to an account is stale if the user lost the account while in none of the shard's
-    /// channels, because `sync_member` updates only channel members. If the link remained, `sync_member` would find it
-    /// after the join, check the join restrictions again and kick the guest, whose invitation the join has used up.
+    /// An account that loses its name to a managed account is deleted only after the grace period. Until then, only
+    /// `sync_member` unlinks its users, and it runs only for channel members. If the link remained, `sync_member` would
+    /// find it after the join, check the join restrictions again and kick the guest, whose invitation is used up by then.
     pub(super) fn forget_stale_account_of_guest(&mut self, user: UserId) {
         let has_stale_link = self.known_account_of(user).is_some();
         if has_stale_link

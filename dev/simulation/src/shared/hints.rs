@@ -177,7 +177,8 @@ impl Hints {
 
 /// Returns whether `request` could be part of a simulated client's sign-in.
 ///
-/// This is an over-approximation: it accepts these kinds of request at any time until the session first resumes.
+/// This is an over-approximation: every `Open`, `AllowShards`, `MarkRead` and `Join` counts until the session first
+/// resumes, even long after the sign-in.
 fn may_be_sign_in_step(request: &Request) -> bool {
     if request.origin.is_some_and(|origin| origin.generation != Generation(1)) {
         return false;

@@ -111,8 +111,8 @@ impl Tools {
 
     /// Compiles the nats-server and etcd with which the benchmarks compare a room, and returns them as a set of tools.
     ///
-    /// The tests use nats-server 2.12, which would make the comparison unfair: with `sync_interval: always`, it has less
-    /// than a tenth of the throughput of 2.15.
+    /// The benchmarks do not use the tests' nats-server 2.12, because its throughput with `sync_interval: always` is less
+    /// than a tenth of 2.15's.
     pub(crate) fn compile_nats_and_etcd() -> Result<Self> {
         build::build_devcluster()?;
         print_heading("compiling nats-server and etcd");

@@ -43,7 +43,7 @@ const MIN_SEEDS_FOR_COVERAGE: u64 = 44;
 ///
 /// - 45: A user loses its account to a managed account, is invited as a guest, and joins.
 /// - 108: A device subscribes to pushes while it shares a nick with a device whose address is then banned.
-/// - 188: A server operator who has an invite exception is locked while in the channel.
+/// - 188: A server operator's account is locked while the operator is in a channel for which it has an invite exception.
 /// - 198: An exception for an account name is set again after a managed account has taken over the name.
 /// - 368, 493: A member loses the rank that admitted it, and is disconnected at the same time.
 const REGRESSION_STORY_SEEDS: [u64; 6] = [45, 108, 188, 198, 368, 493];

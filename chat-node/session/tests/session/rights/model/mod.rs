@@ -98,7 +98,8 @@ pub(crate) struct Account {
     /// There are two causes:
     ///
     /// - The account joined before the upgrade, when the server did not track an account's channels.
-    /// - One change both disconnected the account and ended the right that admitted it, but another right admits it too.
+    /// - One change disconnected the account's user and revoked the right that admitted the user, but the user could still
+    ///   join through another right.
     pub(crate) unspecified_channels: BTreeSet<Name>,
     predates_upgrade: bool,
     /// Whether the account's current or next presence may have started before the upgrade. Messages from that

@@ -87,7 +87,8 @@ impl Model {
             Moderation::Access(account, rank) => {
                 let account = self.account_named(account).filter(|account| *account != user)?;
                 let previous_rank = self.channels[name].access.get(&account).copied();
-                // Unspecified before the upgrade, because older levels do not demote a member whose entry is lowered.
+                // Unspecified before the upgrade: below level 8, a member may keep its rank when its access list
+                // entry is lowered or removed.
                 let demotes_member = rank < previous_rank && !self.memberships(account, name).is_empty();
                 if demotes_member && self.awaits_upgrade {
                     return None;

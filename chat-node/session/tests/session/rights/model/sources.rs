@@ -114,8 +114,9 @@ impl Model {
                 if may_stay {
                     account.channels.insert(name);
                     self.channel(name).joined_accounts.insert(presence.user);
-                } else {
-                    // The server may check the membership again before it disconnects the user, or not at all.
+                } else if !self.channels[name].joined_accounts.contains(&presence.user) {
+                    // Unspecified: whether the server checks the membership again, and records it for the account,
+                    // before it disconnects the user.
                     account.unspecified_channels.insert(name);
                 }
             }

@@ -17,15 +17,16 @@ use super::{
 };
 
 /// Threshold up to which the rise of the demand in one step may be due to random arrivals, as a multiple of
-/// [`Forecaster::step_noise`]. For normally distributed rises, it equals 3.4 standard deviations.
-const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.0;
+/// [`Forecaster::step_noise`]. For normally distributed rises, it equals 3.9 standard deviations, which
+/// two consecutive steps of a constant load exceed about once in 100 years.
+const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.5;
 /// A component gets the full weight if the actual rises were at least this fraction of its predictions. A
 /// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.
 const FULL_WEIGHT_RATIO: f64 = 0.5;
 
 /// While the load rises, the room has free capacity for the rise of this period. Otherwise, only the newest node has
 /// free connection slots, and in a large room each new client needs many attempts to reach that node.
-const SPARE_CAPACITY_PERIOD: Duration = Duration::from_secs(60);
+pub(super) const SPARE_CAPACITY_PERIOD: Duration = Duration::from_secs(60);
 
 /// A forecast of the demand. Amounts are in clients.
 #[derive(Clone, Copy, Debug, Default)]

@@ -8,7 +8,9 @@
 
 use std::time::Duration;
 
-use super::{PEAK_WINDOW, dips::DIP_MEMORY, fluctuation, sizing::Requirement};
+use super::{
+    PEAK_WINDOW, dips::DIP_MEMORY, fluctuation, forecaster::SPARE_CAPACITY_PERIOD, sizing::Requirement,
+};
 use crate::{Forecast, window::SlidingMax};
 
 /// How far the demand must fall below its peak before it counts as declining, in σ.
@@ -17,9 +19,9 @@ use crate::{Forecast, window::SlidingMax};
 const DEADBAND_SIGMAS: f64 = 10.0;
 /// Width of the deadband for noise, as a multiple of the deepest recent dip. The next dip may be deeper.
 const DEADBAND_DIP_MULTIPLE: f64 = 1.1;
-/// Forecast horizon at which the deadband is one dip depth wider, because a forecast extrapolates the noise. Shorter
-/// horizons widen the deadband proportionally.
-const FULL_AMPLIFICATION_HORIZON: Duration = Duration::from_mins(5);
+/// A forecast extrapolates the noise over its horizon plus [`SPARE_CAPACITY_PERIOD`]. If that period is at least this
+/// long, the deadband is one dip depth wider. Shorter periods widen the deadband proportionally.
+const FULL_AMPLIFICATION_PERIOD: Duration = Duration::from_mins(5);
 
 /// Returns the capacity that a room gets when it is scaled: the required capacity plus 1σ, so that the next
 /// fluctuation does not scale it again.
@@ -42,8 +44,8 @@ pub(super) struct Noise {
 impl Noise {
     /// Returns the maximum capacity that the noise retains in addition to the requirement.
     fn deadband(self, requirement: &Requirement) -> f64 {
-        let amplification =
-            requirement.forecast.horizon.div_duration_f64(FULL_AMPLIFICATION_HORIZON).min(1.0);
+        let extrapolation_period = requirement.forecast.horizon + SPARE_CAPACITY_PERIOD;
+        let amplification = extrapolation_period.div_duration_f64(FULL_AMPLIFICATION_PERIOD).min(1.0);
         let width = (DEADBAND_DIP_MULTIPLE + amplification) * self.dip_depth;
         // The deadband starts at the typical load, so that it does not sink with each dip.
         let below_typical_load = self.typical_load - requirement.forecast.demand;

@@ -228,7 +228,10 @@ impl ObjectiveScaler {
         let mut expected = (demand + rise).min(max_expected);
         let demand_capacity = demand * (1.0 + MIN_HEADROOM_FRACTION);
         let mut capacity = (expected + self.headroom(peak_demand)).max(demand_capacity);
-        let seasonal_capacity = self.seasonal_forecast * (1.0 + MIN_HEADROOM_FRACTION);
+        // Random arrivals make the rush of one day larger than the rush of another.
+        let seasonal_headroom = (MIN_HEADROOM_FRACTION * self.seasonal_forecast)
+            .max(fluctuation::max_random_change(self.seasonal_forecast));
+        let seasonal_capacity = self.seasonal_forecast + seasonal_headroom;
         let is_seasonal = seasonal_capacity > capacity;
         if is_seasonal {
             expected = self.seasonal_forecast;

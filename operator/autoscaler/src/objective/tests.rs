@@ -250,7 +250,8 @@ fn a_stored_checkpoint_provides_the_start_time_and_the_daily_rush() {
     room.run_for(255, |_| 100);
     assert_eq!(room.size(), 2);
     room.run_for(15, |_| 100);
-    assert_eq!(room.size(), 11);
+    // The rush and 4σ of headroom are 1,126 clients.
+    assert_eq!(room.size(), 12);
     let reason = &room.changes[0].reason;
     assert!(reason.contains("1000 expected within 40 s (as on earlier days)"), "{reason}");
 }

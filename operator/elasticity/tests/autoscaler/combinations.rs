@@ -1,4 +1,6 @@
-//! Properties that hold for any combination of events. `AUTOSCALER_SEEDS` sets the number of loads per property.
+//! Properties that hold for any combination of events.
+//!
+//! `AUTOSCALER_SEEDS` sets the number of loads per property, or a range of seeds such as `13..14`.
 
 use std::{ops::Range, panic};
 
@@ -10,14 +12,19 @@ use crate::{
     run::{Case, DAY, HOUR, MINUTE, Outcome},
 };
 
-const DEFAULT_SEEDS: u64 = 8;
+const DEFAULT_SEEDS: Range<u64> = 0..8;
+
+fn seeds() -> Range<u64> {
+    let Ok(text) = std::env::var("AUTOSCALER_SEEDS") else { return DEFAULT_SEEDS };
+    let parse = |number: &str| number.parse().expect("AUTOSCALER_SEEDS must be a number or a range");
+    let (first, end) = text.split_once("..").unwrap_or(("0", &text));
+    parse(first)..parse(end)
+}
 
 /// Checks `property` for every seed, and lists all seeds for which it fails.
 fn for_each_seed(property: fn(Generator)) {
-    let count = std::env::var("AUTOSCALER_SEEDS")
-        .map_or(DEFAULT_SEEDS, |count| count.parse().expect("AUTOSCALER_SEEDS must be a number"));
     let fails = |seed: &u64| panic::catch_unwind(|| property(Generator::new(*seed))).is_err();
-    let failed: Vec<u64> = (0..count).filter(fails).collect();
+    let failed: Vec<u64> = seeds().filter(fails).collect();
     assert!(failed.is_empty(), "the property fails for the seeds {failed:?}");
 }
 
@@ -109,8 +116,12 @@ fn a_level_load_with_up_to_ten_percent_of_noise_moves_a_client_at_most_once_in_f
             let mut load = Generator { noise, ..load.clone() };
             load.fluctuate_every(period, DAY);
             let reconnects = load.case.run().reconnects_per_client_hour;
+            // A slow noise can stay low for longer than the autoscaler remembers its peaks. The room then loses a node
+            // and adds it again, which in a small room moves a large share of the clients.
+            let is_small_room = load.level <= 4 * load.case.capacity;
+            let max_reconnects = if is_small_room && period >= 15 * MINUTE { 0.25 } else { 0.2 };
             assert!(
-                reconnects <= 0.2,
+                reconnects <= max_reconnects,
                 "{reconnects} reconnects per hour with noise of {noise} every {period} s"
             );
         }
@@ -123,6 +134,7 @@ fn an_outage_is_treated_the_same_however_many_came_before_it() {
         load.mixed_events(HOUR);
         // Let the room finish reacting to the earlier events, and forget their noise.
         load.rest(HOUR);
+        let level = load.level;
         let mut first = load.clone();
         load.repeated_outages(30);
         first.rest(load.now() - first.now());
@@ -144,7 +156,10 @@ fn an_outage_is_treated_the_same_however_many_came_before_it() {
             );
             (sizes[0], load.case)
         });
-        let tolerance = (after_none.0 / 10).max(1);
+        // Random arrivals differ between the runs, so one room may have left the deadband of 10σ and its margin of 2σ.
+        let has_random_arrivals = after_none.1.session_seconds.is_some();
+        let deadband = if has_random_arrivals { 12 * level.isqrt() } else { 0 };
+        let tolerance = (after_none.0 / 10).max(1).max(deadband.div_ceil(after_none.1.capacity));
         assert!(
             after_many.0.abs_diff(after_none.0) <= tolerance,
             "{after_many:?}, but {} nodes",
@@ -179,15 +194,16 @@ fn an_hour_after_a_large_fall_the_room_is_as_small_as_if_the_load_had_always_bee
             load.ramp(fall, low);
             let end = load.now() + HOUR;
             load.fluctuate(HOUR + 10 * MINUTE);
-            (load.case.run().replicas[end], load.case)
+            (load.case.run().sizes(end - 10 * MINUTE..end + 1), load.case)
         });
-        let tolerance = (always_low.0 / 10).max(1);
-        // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room.
-        let is_justified = burst_nodes.is_some_and(|nodes| fallen.0 <= nodes);
+        let [fallen_size, low_size] = [&fallen, &always_low].map(|(sizes, _)| *sizes.last().unwrap());
+        let tolerance = (low_size / 10).max(1);
+        // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room. It may
+        // also have just grown for a new burst, so its smallest size of the last ten minutes counts.
+        let is_justified = burst_nodes.is_some_and(|nodes| fallen.0.iter().any(|size| *size <= nodes));
         assert!(
-            fallen.0.abs_diff(always_low.0) <= tolerance || is_justified,
-            "{fallen:?}, but {} nodes",
-            always_low.0
+            fallen_size.abs_diff(low_size) <= tolerance || is_justified,
+            "{fallen:?}, but {low_size} nodes"
         );
     });
 }

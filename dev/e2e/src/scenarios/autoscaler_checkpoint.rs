@@ -48,10 +48,10 @@ pub(super) async fn autoscaler_remembers_across_restarts(world: &mut World) -> R
     let after_change = read_checkpoint(&room).await?;
     ensure!(after_change.as_ref() == Some(&checkpoint), "a change of the room left {after_change:?}");
 
-    // Pretend that 70 clients came at this time yesterday and the day before.
+    // Pretend that 45 clients came at this time yesterday and the day before. With their headroom, they need four nodes.
     let slot = Timestamp::now().as_second() / SLOT_SECONDS;
     for days in [1, 2] {
-        checkpoint["rushes"][(slot - days * SLOTS_PER_DAY).to_string()] = json!([0, 70]);
+        checkpoint["rushes"][(slot - days * SLOTS_PER_DAY).to_string()] = json!([0, 45]);
     }
     room.kubectl(&["annotate", "--overwrite", CONFIG_MAP, &format!("{ANNOTATION}={checkpoint}")]).await?;
     delete_operator_pod(&room).await?;

@@ -228,7 +228,7 @@ impl ObjectiveScaler {
         let mut expected = (demand + rise).min(max_expected);
         let demand_capacity = demand * (1.0 + MIN_HEADROOM_FRACTION);
         let mut capacity = (expected + self.headroom(peak_demand)).max(demand_capacity);
-        // Random arrivals make the rush of one day larger than the rush of another.
+        // The size of a rush varies from day to day because of random arrivals. The headroom covers that variation.
         let seasonal_headroom = (MIN_HEADROOM_FRACTION * self.seasonal_forecast)
             .max(fluctuation::max_random_change(self.seasonal_forecast));
         let seasonal_capacity = self.seasonal_forecast + seasonal_headroom;

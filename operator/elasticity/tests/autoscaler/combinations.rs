@@ -1,8 +1,8 @@
 //! Properties that hold for any combination of events.
 //!
-//! `AUTOSCALER_SEEDS` sets the number of loads per property, or a range of seeds such as `13..14`.
+//! `AUTOSCALER_SEEDS` selects the seeds: a count such as `1000`, or a range such as `13..14` (only seed 13).
 
-use std::{ops::Range, panic};
+use std::{collections::BTreeSet, ops::Range, panic};
 
 use elasticity::simulation::Fault;
 use rand::RngExt;
@@ -18,13 +18,21 @@ fn seeds() -> Range<u64> {
     let Ok(text) = std::env::var("AUTOSCALER_SEEDS") else { return DEFAULT_SEEDS };
     let parse = |number: &str| number.parse().expect("AUTOSCALER_SEEDS must be a number or a range");
     let (first, end) = text.split_once("..").unwrap_or(("0", &text));
-    parse(first)..parse(end)
+    let seeds = parse(first)..parse(end);
+    assert!(!seeds.is_empty(), "AUTOSCALER_SEEDS={text} selects no seed");
+    seeds
 }
 
-/// Checks `property` for every seed, and lists all seeds for which it fails.
+/// Checks `property` for every selected seed, and lists all seeds for which it fails.
 fn for_each_seed(property: fn(Generator)) {
+    for_each_seed_including(&[], property);
+}
+
+/// Like [`for_each_seed`], but always checks `regression_seeds` too. Their loads contain rare situations.
+fn for_each_seed_including(regression_seeds: &[u64], property: fn(Generator)) {
+    let seeds: BTreeSet<u64> = seeds().chain(regression_seeds.iter().copied()).collect();
     let fails = |seed: &u64| panic::catch_unwind(|| property(Generator::new(*seed))).is_err();
-    let failed: Vec<u64> = seeds().filter(fails).collect();
+    let failed: Vec<u64> = seeds.into_iter().filter(fails).collect();
     assert!(failed.is_empty(), "the property fails for the seeds {failed:?}");
 }
 
@@ -76,7 +84,8 @@ fn no_node_is_added_while_demand_falls_and_the_size_stays_capped() {
 
 #[test]
 fn no_node_is_added_once_a_jump_in_demand_is_met() {
-    for_each_seed(|mut load| {
+    // With seed 786, random arrivals rise steeply in two consecutive steps.
+    for_each_seed_including(&[786], |mut load| {
         // Noise would justify headroom at the new level.
         load.noise = 0.0;
         load.mixed_events(2 * HOUR);
@@ -97,7 +106,8 @@ fn no_node_is_added_once_a_jump_in_demand_is_met() {
 
 #[test]
 fn a_load_that_becomes_constant_is_scaled_at_most_twice_a_day_after_a_day() {
-    for_each_seed(|mut load| {
+    // With seed 263, random arrivals rise steeply in two consecutive steps.
+    for_each_seed_including(&[263], |mut load| {
         load.mixed_events(3 * HOUR);
         // The headroom for bursts is released 23 hours after the last one.
         let settled = load.now() + DAY;
@@ -109,15 +119,16 @@ fn a_load_that_becomes_constant_is_scaled_at_most_twice_a_day_after_a_day() {
 
 #[test]
 fn a_level_load_with_up_to_ten_percent_of_noise_moves_a_client_at_most_once_in_five_hours() {
-    for_each_seed(|load| {
+    // With seed 13, the noise nearly fills three nodes that start quickly.
+    for_each_seed_including(&[13], |load| {
         for (noise, period) in
             [(0.04, MINUTE), (0.1, 10), (0.1, MINUTE), (0.1, 5 * MINUTE), (0.1, 15 * MINUTE)]
         {
             let mut load = Generator { noise, ..load.clone() };
             load.fluctuate_every(period, DAY);
             let reconnects = load.case.run().reconnects_per_client_hour;
-            // A slow noise can stay low for longer than the autoscaler remembers its peaks. The room then loses a node
-            // and adds it again, which in a small room moves a large share of the clients.
+            // Slow noise can keep the load low for longer than the three hours for which peaks are remembered. The
+            // autoscaler then removes a node and adds it again, which moves a large share of a small room's clients.
             let is_small_room = load.level <= 4 * load.case.capacity;
             let max_reconnects = if is_small_room && period >= 15 * MINUTE { 0.25 } else { 0.2 };
             assert!(
@@ -156,14 +167,14 @@ fn an_outage_is_treated_the_same_however_many_came_before_it() {
             );
             (sizes[0], load.case)
         });
-        // Random arrivals differ between the runs, so one room may have left the deadband of 10σ and its margin of 2σ.
-        let has_random_arrivals = after_none.1.session_seconds.is_some();
-        let deadband = if has_random_arrivals { 12 * level.isqrt() } else { 0 };
-        let tolerance = (after_none.0 / 10).max(1).max(deadband.div_ceil(after_none.1.capacity));
+        let ((size_after_many, case), (size_after_none, _)) = (after_many, after_none);
+        // Random arrivals differ between the runs. One room may still retain capacity for its peak (up to 10σ, plus a
+        // margin of 2σ), while the other has scaled down.
+        let deadband = if case.session_seconds.is_some() { 12 * level.isqrt() } else { 0 };
+        let tolerance = (size_after_none / 10).max(1).max(deadband.div_ceil(case.capacity));
         assert!(
-            after_many.0.abs_diff(after_none.0) <= tolerance,
-            "{after_many:?}, but {} nodes",
-            after_none.0
+            size_after_many.abs_diff(size_after_none) <= tolerance,
+            "{size_after_many} instead of {size_after_none} nodes in {case:?}"
         );
     });
 }
@@ -196,21 +207,25 @@ fn an_hour_after_a_large_fall_the_room_is_as_small_as_if_the_load_had_always_bee
             load.fluctuate(HOUR + 10 * MINUTE);
             (load.case.run().sizes(end - 10 * MINUTE..end + 1), load.case)
         });
-        let [fallen_size, low_size] = [&fallen, &always_low].map(|(sizes, _)| *sizes.last().unwrap());
+        let ((sizes, case), (low_sizes, _)) = (fallen, always_low);
+        let (size, low_size) = (*sizes.last().unwrap(), *low_sizes.last().unwrap());
         let tolerance = (low_size / 10).max(1);
-        // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room. It may
-        // also have just grown for a new burst, so its smallest size of the last ten minutes counts.
-        let is_justified = burst_nodes.is_some_and(|nodes| fallen.0.iter().any(|size| *size <= nodes));
+        // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room. A new
+        // burst may have just added nodes, so the check uses the room's smallest size in the last ten minutes.
+        let smallest_size = *sizes.iter().min().unwrap();
+        let is_justified =
+            burst_nodes.is_some_and(|nodes| smallest_size <= nodes && size <= (nodes * 3).div_ceil(2));
         assert!(
-            fallen_size.abs_diff(low_size) <= tolerance || is_justified,
-            "{fallen:?}, but {low_size} nodes"
+            size.abs_diff(low_size) <= tolerance || is_justified,
+            "{sizes:?}, not {low_size} nodes in {case:?}"
         );
     });
 }
 
 #[test]
 fn a_rush_within_five_minutes_of_its_usual_time_is_served_on_time() {
-    for_each_seed(|mut load| {
+    // With these seeds, the rush nearly fills a whole number of nodes.
+    for_each_seed_including(&[161, 744], |mut load| {
         let rush = load.daily_rushes();
         let (case, outcome) = (&load.case, load.case.run());
         let waiting = outcome.waiting_percent(rush.clone());

@@ -19,8 +19,10 @@ use crate::{Forecast, window::SlidingMax};
 const DEADBAND_SIGMAS: f64 = 10.0;
 /// Width of the deadband for noise, as a multiple of the deepest recent dip. The next dip may be deeper.
 const DEADBAND_DIP_MULTIPLE: f64 = 1.1;
-/// Extrapolation period at which the deadband is one dip depth wider. Shorter periods widen the deadband proportionally.
-/// A forecast extrapolates the noise over its horizon plus [`SPARE_CAPACITY_PERIOD`].
+/// Extrapolation period at which the deadband reaches its maximum width.
+///
+/// A forecast amplifies noise by extrapolating it over the horizon plus [`SPARE_CAPACITY_PERIOD`]. The deadband grows
+/// in proportion to that period, by at most the depth of the deepest recent dip.
 const FULL_AMPLIFICATION_PERIOD: Duration = Duration::from_mins(5);
 
 /// Returns the capacity that a room gets when it is scaled: the required capacity plus 1σ, so that the next

@@ -250,7 +250,7 @@ fn a_stored_checkpoint_provides_the_start_time_and_the_daily_rush() {
     room.run_for(255, |_| 100);
     assert_eq!(room.size(), 2);
     room.run_for(15, |_| 100);
-    // The rush of 1,000 clients plus headroom of 4·√1000 needs 1,126 connection slots.
+    // The rush of 1,000 clients plus headroom of 4·√1000 needs 1,127 connection slots.
     assert_eq!(room.size(), 12);
     let reason = &room.changes[0].reason;
     assert!(reason.contains("1000 expected within 40 s (as on earlier days)"), "{reason}");

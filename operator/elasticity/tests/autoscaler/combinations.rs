@@ -1,6 +1,7 @@
 //! Properties that hold for any combination of events.
 //!
-//! `AUTOSCALER_SEEDS` selects the seeds: a count such as `1000`, or a range such as `13..14` (only seed 13).
+//! `AUTOSCALER_SEEDS` selects the seeds: a count such as `1000`, or a range such as `13..14` (seed 13). A test's
+//! regression seeds run in any case.
 
 use std::{collections::BTreeSet, ops::Range, panic};
 
@@ -28,7 +29,7 @@ fn for_each_seed(property: fn(Generator)) {
     for_each_seed_including(&[], property);
 }
 
-/// Like [`for_each_seed`], but always checks `regression_seeds` too. Their loads contain rare situations.
+/// Like [`for_each_seed`], but always checks `regression_seeds` too. Each of them once exposed a bug.
 fn for_each_seed_including(regression_seeds: &[u64], property: fn(Generator)) {
     let seeds: BTreeSet<u64> = seeds().chain(regression_seeds.iter().copied()).collect();
     let fails = |seed: &u64| panic::catch_unwind(|| property(Generator::new(*seed))).is_err();
@@ -118,8 +119,8 @@ fn a_load_that_becomes_constant_is_scaled_at_most_twice_a_day_after_a_day() {
 }
 
 #[test]
-fn a_level_load_with_up_to_ten_percent_of_noise_moves_a_client_at_most_once_in_five_hours() {
-    // With seed 13, the noise nearly fills three nodes that start quickly.
+fn a_level_load_with_up_to_ten_percent_of_noise_rarely_moves_a_client() {
+    // With seed 13, nodes start quickly, and the load's peaks nearly fill three nodes.
     for_each_seed_including(&[13], |load| {
         for (noise, period) in
             [(0.04, MINUTE), (0.1, 10), (0.1, MINUTE), (0.1, 5 * MINUTE), (0.1, 15 * MINUTE)]
@@ -168,12 +169,14 @@ fn an_outage_is_treated_the_same_however_many_came_before_it() {
             (sizes[0], load.case)
         });
         let ((size_after_many, case), (size_after_none, _)) = (after_many, after_none);
-        // Random arrivals differ between the runs. One room may still retain capacity for its peak (up to 10σ, plus a
-        // margin of 2σ), while the other has scaled down.
-        let deadband = if case.session_seconds.is_some() { 12 * level.isqrt() } else { 0 };
-        let tolerance = (size_after_none / 10).max(1).max(deadband.div_ceil(case.capacity));
+        // Random arrivals differ between the runs. One room may still retain capacity for its peak (up to 10σ above the
+        // load, plus a margin of 2σ and the minimum headroom of 2%), while the other has scaled down.
+        let nodes_for_peak = (level * 102 / 100 + 12 * level.isqrt()).div_ceil(case.capacity);
+        let is_explained_by_peak =
+            case.session_seconds.is_some() && size_after_many.max(size_after_none) <= nodes_for_peak;
+        let tolerance = (size_after_none / 10).max(1);
         assert!(
-            size_after_many.abs_diff(size_after_none) <= tolerance,
+            size_after_many.abs_diff(size_after_none) <= tolerance || is_explained_by_peak,
             "{size_after_many} instead of {size_after_none} nodes in {case:?}"
         );
     });
@@ -212,9 +215,12 @@ fn an_hour_after_a_large_fall_the_room_is_as_small_as_if_the_load_had_always_bee
         let tolerance = (low_size / 10).max(1);
         // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room. A new
         // burst may have just added nodes, so the check uses the room's smallest size in the last ten minutes.
+        // The final size may be larger by half, which is the factor of the autoscaler's size cap.
         let smallest_size = *sizes.iter().min().unwrap();
-        let is_justified =
-            burst_nodes.is_some_and(|nodes| smallest_size <= nodes && size <= (nodes * 3).div_ceil(2));
+        let is_justified = burst_nodes.is_some_and(|nodes| {
+            let max_size_during_burst = (nodes * 3).div_ceil(2);
+            smallest_size <= nodes && size <= max_size_during_burst
+        });
         assert!(
             size.abs_diff(low_size) <= tolerance || is_justified,
             "{sizes:?}, not {low_size} nodes in {case:?}"

@@ -17,9 +17,9 @@ use super::{
 };
 
 /// Threshold up to which the rise of the demand in one step may be due to random arrivals, as a multiple of
-/// [`Forecaster::step_noise`]. For normally distributed rises, it equals 3.9 standard deviations, which two
-/// consecutive rises of a constant load exceed about once in 100 years. The rises in a room with fewer than some
-/// thousand clients are not normally distributed, and exceed the threshold more often.
+/// [`Forecaster::step_noise`]. For normally distributed rises, it equals 3.9 standard deviations. Under a
+/// constant load, two consecutive rises then exceed the threshold about once in 100 years. With fewer than a few
+/// thousand clients, the rises are not normally distributed, and exceed the threshold more often.
 const MAX_RANDOM_RISE_MULTIPLE: f64 = 3.5;
 /// A component gets the full weight if the actual rises were at least this fraction of its predictions. A
 /// forecast that is too low lets clients wait, while a forecast that is too high costs only a few nodes.

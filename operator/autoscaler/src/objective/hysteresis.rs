@@ -21,8 +21,8 @@ const DEADBAND_SIGMAS: f64 = 10.0;
 const DEADBAND_DIP_MULTIPLE: f64 = 1.1;
 /// Extrapolation period at which the deadband reaches its maximum width.
 ///
-/// A forecast amplifies noise by extrapolating it over the horizon plus [`SPARE_CAPACITY_PERIOD`]. The deadband grows
-/// in proportion to that period, by at most the depth of the deepest recent dip.
+/// A forecast amplifies noise by extrapolating it over the horizon plus [`SPARE_CAPACITY_PERIOD`]. The deadband therefore
+/// widens by `min(extrapolation period / FULL_AMPLIFICATION_PERIOD, 1)` times the depth of the deepest recent dip.
 const FULL_AMPLIFICATION_PERIOD: Duration = Duration::from_mins(5);
 
 /// Returns the capacity that a room gets when it is scaled: the required capacity plus 1σ, so that the next

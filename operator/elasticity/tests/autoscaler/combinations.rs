@@ -215,7 +215,7 @@ fn an_hour_after_a_large_fall_the_room_is_as_small_as_if_the_load_had_always_bee
         let tolerance = (low_size / 10).max(1);
         // A noisy room learns its headroom from random bursts, so it may also be smaller than the other room. A new
         // burst may have just added nodes, so the check uses the room's smallest size in the last ten minutes.
-        // The final size may be larger by half, which is the factor of the autoscaler's size cap.
+        // The final size may be up to 1.5 times `burst_nodes`. That factor is a chosen tolerance.
         let smallest_size = *sizes.iter().min().unwrap();
         let is_justified = burst_nodes.is_some_and(|nodes| {
             let max_size_during_burst = (nodes * 3).div_ceil(2);

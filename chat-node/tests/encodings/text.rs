@@ -262,8 +262,8 @@ fn status(id: &str) -> NodeStatus {
         certificate_expiry: [("ircs".into(), 1)].into(),
         shards: vec![ShardStatus { shard: 0, index: 1, position: 2, snapshot_index: 3 }],
         draining_remaining: 7,
-        registered_members: Vec::new(),
-        is_stalled: false,
+        registered_members: vec!["00000000000000a1".into()],
+        is_stalled: true,
         config_revision: None,
         cluster: Some(cluster),
     }

@@ -30,6 +30,10 @@ mod v0_5_0;
 #[allow(warnings, clippy::all, reason = "a released file is never changed")]
 mod v0_6_0;
 
+#[path = "../0.7.0/contract/lib.rs"]
+#[allow(warnings, clippy::all, reason = "a released file is never changed")]
+mod v0_7_0;
+
 /// The parsers of one release's chat node and operator. They return the same errors as the released binaries.
 pub struct ReleaseParsers {
     pub version: &'static str,
@@ -70,6 +74,11 @@ pub const RELEASE_PARSERS: &[ReleaseParsers] = &[
         version: "0.6.0",
         parse_config: parse_yaml::<v0_6_0::config::NodeConfig>,
         parse_status: parse_json::<v0_6_0::status::NodeStatus>,
+    },
+    ReleaseParsers {
+        version: "0.7.0",
+        parse_config: parse_yaml::<v0_7_0::config::NodeConfig>,
+        parse_status: parse_json::<v0_7_0::status::NodeStatus>,
     },
 ];
 

@@ -1,0 +1,202 @@
+//! Settings that have the same form in a ChatRoom and in a chat node's configuration file. Their doc comments
+//! become the descriptions in the CRD.
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(feature = "schema")]
+use super::setting_ranges as ranges;
+use super::{duration::Span, sign_in_rules::SignInRule};
+
+/// A permanent channel, which exists even when it has no members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
+    "rule": "self.name != ''",
+    "fieldPath": ".name",
+    "message": "the name is missing: '#' begins a comment in YAML, so write it in quotes: \"#lounge\""
+}])))]
+pub struct DeclaredChannel {
+    /// Channel name including the `#`, such as "#lounge". YAML requires the quotes.
+    // Without quotes, the value is null. The default lets it reach the rule above, whose message explains the
+    // cause.
+    #[cfg_attr(feature = "schema", schemars(default))]
+    #[cfg_attr(feature = "schema", schemars(length(max = ranges::CHANNEL_LENGTH.max)))]
+    #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')",
+        "message": "must start with '#' and must not contain whitespace, ',', ':' or control characters, such as \"#lounge\""
+    }])))]
+    pub name: String,
+
+    /// Channel topic. It is applied when the channel is first declared, and again whenever this value
+    /// changes.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(length(max = 1000)))]
+    #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
+        "rule": "!self.matches('[[:cntrl:]]')",
+        "message": "must be a single line without control characters"
+    }])))]
+    pub topic: String,
+
+    /// Accounts that become channel operators when they join. Each must be a managed account or an account
+    /// from the identity provider.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
+    #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-list-type" = "set")))]
+    pub operators: Vec<String>,
+
+    /// Rules that grant channel operator status based on the identity provider's claims. A user is a channel
+    /// operator for as long as at least one rule matches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
+    pub operator_rules: Vec<SignInRule>,
+
+    /// Channel modes that are always set, as a string of mode letters such as "nt". The letters are C (no
+    /// CTCP requests), H (only operators, voiced users and hooks may notify with @here and @channel; requires
+    /// feature level 6), M (only signed-in or voiced users may speak; requires feature level 5), R (only
+    /// signed-in users may join), i (invite-only), m (only operators and voiced users may speak), n (only
+    /// members may speak), s (hidden from channel lists), t (only operators may set the topic) and u (an auditorium,
+    /// in which clients see only operators and voiced users join and leave; requires feature level 7).
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
+    #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self.matches('^[CHMRimnstu]*$')",
+        "message": "must contain only modes that take no parameter: C, H, M, R, i, m, n, s, t and u"
+    }])))]
+    pub modes: String,
+
+    /// Channel key (password) that users need to join, as in `/join #team KEY`. It is visible to the
+    /// channel's members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = ranges::KEY_LENGTH.max)))]
+    #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
+        "rule": "!self.matches('[^!-~]|,') && !self.startsWith(':')",
+        "message": "must consist of printable ASCII characters other than space and comma, and must not start with a colon"
+    }])))]
+    pub key: Option<String>,
+
+    /// Flood limit for each member, as MESSAGES:SECONDS, such as "5:10". Operators and voiced users are
+    /// exempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = 9)))]
+    #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self.matches('^[1-9][0-9]{0,3}:[1-9][0-9]{0,3}$')",
+        "message": "must have the form MESSAGES:SECONDS, such as \"5:10\""
+    }])))]
+    pub flood: Option<String>,
+}
+
+/// Retention limits for the message history.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+// The operator keeps the duration as a string, so that an invalid value is reported instead of making the
+// whole ChatRoom fail to deserialize.
+#[serde(default, rename_all = "camelCase", bound(deserialize = "Duration: Deserialize<'de> + From<Span>"))]
+#[cfg_attr(feature = "schema", schemars(bound = "Duration: schemars::JsonSchema + Serialize + From<Span>"))]
+pub struct HistorySettings<Duration = Span> {
+    /// Maximum age of messages in the history, such as 7d. Older messages are deleted.
+    pub max_age: Duration,
+
+    /// Maximum number of messages kept for each channel and for each direct conversation.
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::HISTORY_MESSAGES.min, max = ranges::HISTORY_MESSAGES.max)))]
+    pub max_messages: u32,
+
+    /// Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
+    /// shard is full, it first deletes messages that were sent in excess of `maxSharePercent`, and then the
+    /// oldest messages of its largest conversations. Defaults to 64Mi per shard.
+    // Omitted when unset, because nodes of earlier versions reject the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(pattern(super::history_size::PATTERN)))]
+    pub max_bytes: Option<String>,
+
+    /// Percentage of `maxMessages` and `maxBytes` that one account or one address may write per hour. Further
+    /// messages are delivered and stored too, but do not displace other users' messages, and are the first to be
+    /// deleted when the history is full. 100 turns this protection off. Defaults to 5. Requires feature level 6.
+    // Omitted when unset, because nodes of earlier versions reject the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::HISTORY_SHARE.min, max = ranges::HISTORY_SHARE.max)))]
+    pub max_share_percent: Option<u8>,
+}
+
+/// Length and count limits. Those with a name in parentheses are advertised to clients.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct ChatLimits {
+    /// Maximum length of a nick in bytes (NICKLEN).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::NICK_LENGTH.min, max = ranges::NICK_LENGTH.max)))]
+    pub nick_length: u16,
+
+    /// Maximum number of channels that a user may be in (CHANLIMIT).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::CHANNELS_PER_USER.min, max = ranges::CHANNELS_PER_USER.max)))]
+    pub channels_per_user: u16,
+
+    /// Maximum number of registered or kept channels that one account may be the founder of. Archived channels do
+    /// not count. Defaults to 50. Set the same value on every node.
+    // Omitted when unset, because nodes of earlier versions reject the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::REGISTERED_CHANNELS.min, max = ranges::REGISTERED_CHANNELS.max)))]
+    pub registered_channels_per_account: Option<u16>,
+
+    /// Maximum length of a channel name in bytes (CHANNELLEN).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::CHANNEL_LENGTH.min, max = ranges::CHANNEL_LENGTH.max)))]
+    pub channel_length: u16,
+
+    /// Maximum length of a topic in bytes (TOPICLEN).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::TOPIC_LENGTH.min, max = MAX_TEXT_LENGTH_IN_CRD)))]
+    pub topic_length: u16,
+
+    /// Maximum length of a KICK reason in bytes (KICKLEN).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::KICK_LENGTH.min, max = MAX_TEXT_LENGTH_IN_CRD)))]
+    pub kick_length: u16,
+
+    /// Maximum length of an away message in bytes (AWAYLEN).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::AWAY_LENGTH.min, max = MAX_TEXT_LENGTH_IN_CRD)))]
+    pub away_length: u16,
+
+    /// Maximum length of a channel key in bytes (KEYLEN).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::KEY_LENGTH.min, max = ranges::KEY_LENGTH.max)))]
+    pub key_length: u16,
+
+    /// Maximum number of entries in a channel's ban, exception and invite lists together (MAXLIST).
+    #[cfg_attr(feature = "schema", schemars(range(min = ranges::LIST_ENTRIES.min, max = ranges::LIST_ENTRIES.max)))]
+    pub list_entries: u16,
+}
+
+/// The letters of the channel modes that take no parameter.
+pub const CHANNEL_FLAGS: &str = "CHMRimnstu";
+
+/// The CRD's maximum for the lengths of topics, KICK reasons and away messages. It exceeds the nodes' maximum, because a
+/// released CRD must not become stricter. The operator reports the values in between.
+#[cfg(feature = "schema")]
+const MAX_TEXT_LENGTH_IN_CRD: u16 = 400;
+
+/// The value of `registeredChannelsPerAccount` if it is not set.
+pub const DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 50;
+
+impl<Duration: From<Span>> Default for HistorySettings<Duration> {
+    fn default() -> Self {
+        Self {
+            max_age: Span::from_secs(7 * 86_400).into(),
+            max_messages: 10_000,
+            max_bytes: None,
+            max_share_percent: None,
+        }
+    }
+}
+
+impl Default for ChatLimits {
+    fn default() -> Self {
+        Self {
+            nick_length: 30,
+            channels_per_user: 100,
+            registered_channels_per_account: None,
+            channel_length: 64,
+            topic_length: 390,
+            kick_length: 390,
+            away_length: 200,
+            key_length: 23,
+            list_entries: 100,
+        }
+    }
+}

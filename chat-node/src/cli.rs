@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn command_lines_of_every_release_are_still_accepted() {
+    fn command_lines_of_the_previous_release_are_still_accepted() {
         released::command::check(Arguments::command());
     }
 

@@ -1,5 +1,5 @@
 //! Checks that a command-line interface still accepts the subcommands, flags, values and environment
-//! variables of earlier releases.
+//! variables of the previous release.
 
 use clap::{Arg, ArgAction};
 use serde::{Deserialize, Serialize};
@@ -41,7 +41,7 @@ struct Argument {
     values: Vec<String>,
 }
 
-/// Asserts that a binary's command-line interface is backward compatible with all released versions.
+/// Asserts that a binary's command-line interface is backward compatible with the previous release.
 pub fn check(mut command: clap::Command) {
     command.build();
     let current = describe(&command);

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use crate::{json_values, schema};
 
-/// Asserts that the CRD `current` is backward compatible with all released versions.
+/// Asserts that the CRD `current` is backward compatible with the previous release.
 ///
-/// `sample` is the name of the file in which the CRD was recorded for each release.
+/// `sample` is the name of the file in which the CRD was recorded for that release.
 pub fn check(sample: &str, current: &Value) {
     schema::check_with(sample, current, breaking_changes);
 }

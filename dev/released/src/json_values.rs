@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// Asserts that no default value has changed since any earlier release. New keys are allowed.
+/// Asserts that no default value has changed since the previous release. New keys are allowed.
 ///
 /// `current` is a YAML document with the current defaults. `sample` is the name of the file that contains
-/// each release's defaults.
+/// that release's defaults.
 pub fn check_defaults(sample: &str, current: &str) {
     crate::check(sample, current, |released, current| {
         let changes = changed_values(&parse_yaml(released), &parse_yaml(current));

@@ -108,7 +108,7 @@ mod tests {
     use super::Arguments;
 
     #[test]
-    fn command_lines_of_every_release_are_still_accepted() {
+    fn command_lines_of_the_previous_release_are_still_accepted() {
         released::command::check(Arguments::command());
     }
 }

@@ -18,7 +18,7 @@ const CONNECTIONS_PER_NODE: u32 = 100;
 const NODE_START_SECS: u64 = 45;
 
 #[test]
-fn autoscaler_checkpoints_of_every_release_still_predict_a_daily_rush() {
+fn autoscaler_checkpoints_of_the_previous_release_still_predict_a_daily_rush() {
     assert!(!is_ready_for_third_rush(Autoscaler::default()), "the test must depend on the checkpoint");
     released::check("autoscaler-checkpoint.json", &checkpoint_after_two_rushes(), |released, _| {
         let checkpoint: Checkpoint = match serde_json::from_str(released) {

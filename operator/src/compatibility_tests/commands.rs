@@ -7,12 +7,12 @@ use released::name_lists;
 use crate::{nodes::NodeRequest, process::cli::Cli};
 
 #[test]
-fn command_lines_of_every_release_are_still_accepted() {
+fn command_lines_of_the_previous_release_are_still_accepted() {
     released::command::check(Cli::command());
 }
 
 #[test]
-fn nodes_of_every_release_understand_the_requests() {
+fn nodes_of_the_previous_release_understand_the_requests() {
     let unsafe_recovery = UnsafeRecoveryRequest { member: "c0ffee".into(), abandoned_cluster: "beef".into() };
     let requests = [
         NodeRequest::Bootstrap { member: "c0ffee" },

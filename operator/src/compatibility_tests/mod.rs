@@ -1,5 +1,5 @@
-//! Compatibility tests that compare the operator's interfaces with those of earlier releases. The samples of
-//! each release are in `dev/released`.
+//! Compatibility tests that compare the operator's interfaces with those of the previous release. The
+//! samples are in `dev/released`.
 
 mod autoscaler_checkpoint;
 mod commands;

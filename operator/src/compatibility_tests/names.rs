@@ -8,7 +8,7 @@ use released::name_lists;
 use crate::reconcile::metrics::Metrics;
 
 #[test]
-fn metrics_of_every_release_keep_their_names_types_and_labels() {
+fn metrics_of_the_previous_release_keep_their_names_types_and_labels() {
     let metrics = Metrics::new(Default::default());
     metrics.count_reconcile("ok", Duration::ZERO);
     metrics.writes.count("ConfigMap");
@@ -24,7 +24,7 @@ fn metrics_of_every_release_keep_their_names_types_and_labels() {
 /// The test searches the sources for string literals, because there is no central list of these names and
 /// running the operator would produce only a few.
 #[test]
-fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() {
+fn conditions_events_labels_and_annotations_of_the_previous_release_keep_their_names() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
     let literals_in = |parts: &[&str], is_name: fn(&str) -> bool| -> BTreeSet<String> {
         let files = parts.iter().flat_map(|part| layering::source_files(&sources.join(part)));

@@ -1,9 +1,9 @@
-//! Compatibility of rooms: the current operator accepts the rooms of every release, and builds the same
-//! objects for them as that release did.
+//! Compatibility of rooms: the current operator accepts the rooms of the previous release, and builds
+//! the same objects for them as that release did.
 
 use api::{ChatRoom, names::CONFIG_FILE};
 use k8s_openapi::{ByteString, api::core::v1::Secret};
-use released::{Release, json_values, name_lists, parsers::parsers_since};
+use released::{json_values, name_lists, parsers::parse_config};
 use serde_json::{Value, json};
 
 use crate::{
@@ -14,57 +14,39 @@ use crate::{
 };
 
 #[test]
-fn rooms_of_every_release_produce_the_same_objects() {
-    for release in released::releases() {
-        save_examples(&release);
-        let rooms = release.samples("rooms");
-        assert!(!rooms.is_empty(), "{} has no rooms", release.version);
-        for (file, text) in rooms {
-            let room = parse_room(&text);
-            let room = validate(&room, &Default::default(), &defaults())
-                .unwrap_or_else(|errors| panic!("{file} of {} is rejected now: {errors:?}", release.version));
-            let objects = build_objects(&room);
-            let config = objects.iter().find_map(|object| object["data"][CONFIG_FILE].as_str()).unwrap();
-            for programs in parsers_since(&release.version) {
-                let read = (programs.parse_config)(config);
-                assert_eq!(
-                    read,
-                    Ok(()),
-                    "a node of version {} rejects the configuration that is generated for {file}: write only keys and \
-                     values that it knows, and others only if the room asks for them",
-                    programs.version
-                );
-            }
-            let changed = |released: &str, current: &str| {
-                let changed = json_values::changed_values(
-                    &json_values::parse_yaml(released),
-                    &json_values::parse_yaml(current),
-                );
-                changed.into_iter().map(|(key, what)| format!("{key}: {what}")).collect()
-            };
-            assert!(
-                release.check(&format!("configuration/{file}"), config, changed),
-                "{file} has no sample of its configuration"
+fn rooms_of_the_previous_release_produce_the_same_objects() {
+    save_examples();
+    for (file, text) in released::samples("rooms") {
+        let room = parse_room(&text);
+        let room = validate(&room, &Default::default(), &defaults())
+            .unwrap_or_else(|errors| panic!("{file} is rejected now: {errors:?}"));
+        let objects = build_objects(&room);
+        let config = objects.iter().find_map(|object| object["data"][CONFIG_FILE].as_str()).unwrap();
+        assert_eq!(
+            parse_config(config),
+            Ok(()),
+            "a node of the previous release rejects the configuration that is generated for {file}: write only keys \
+             and values that it knows, and others only if the room asks for them"
+        );
+        let changed = |released: &str, current: &str| {
+            let changed = json_values::changed_values(
+                &json_values::parse_yaml(released),
+                &json_values::parse_yaml(current),
             );
-            let names = file.replace(".yaml", ".txt");
-            assert!(
-                release.check(
-                    &format!("objects/{names}"),
-                    &stable_properties(&objects),
-                    name_lists::removed_lines
-                ),
-                "{file} has no sample of its objects"
-            );
-        }
+            changed.into_iter().map(|(key, what)| format!("{key}: {what}")).collect()
+        };
+        released::check(&format!("configuration/{file}"), config, changed);
+        let names = file.replace(".yaml", ".txt");
+        released::check(&format!("objects/{names}"), &stable_properties(&objects), name_lists::removed_lines);
     }
 }
 
 /// Saves the example manifests as compatibility samples for this release. Does nothing unless the test run is
 /// recording samples.
-fn save_examples(release: &Release) {
+fn save_examples() {
     for (file, text) in example_manifests() {
         let lines = text.split_inclusive('\n').skip_while(|line| line.starts_with("# Generated"));
-        release.record_sample(&format!("rooms/{file}"), &lines.collect::<String>());
+        released::record_sample(&format!("rooms/{file}"), &lines.collect::<String>());
     }
 }
 

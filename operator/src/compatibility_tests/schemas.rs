@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use released::{crd, json_values, schema};
 
 #[test]
-fn manifests_of_every_release_are_still_accepted() {
+fn manifests_of_the_previous_release_are_still_accepted() {
     for (sample, definition) in
         [("crd.yaml", api::chat_room_crd()), ("experiment-crd.yaml", api::chat_experiment_crd())]
     {
@@ -14,7 +14,7 @@ fn manifests_of_every_release_are_still_accepted() {
 }
 
 #[test]
-fn charts_still_accept_the_values_of_every_release() {
+fn charts_still_accept_the_values_of_the_previous_release() {
     for chart in ["chatroom", "chatroom-operator", "chatroom-operator-crds"] {
         let file = |name: &str| {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts").join(chart).join(name);

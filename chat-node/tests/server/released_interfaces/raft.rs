@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[test]
-fn a_node_accepts_the_control_requests_of_every_release() {
+fn a_node_accepts_the_control_requests_of_the_previous_release() {
     let (data, admin, peer) = (temp_dir(), reserve(), reserve());
     let mut command = node_command();
     command.args(["--name", "lounge-0", "--advertise", &peer.to_string(), "--host", "h", "--zone", "z"]);

@@ -10,7 +10,7 @@ use contract::status::{Durability, Membership, NodeState};
 use fixtures::StoreServer;
 use released::{
     json_values, name_lists,
-    parsers::{RELEASE_PARSERS, variant_names},
+    parsers::{parse_status, variant_names},
 };
 use serde_json::Value;
 
@@ -19,18 +19,18 @@ use crate::{
     pki::{CertificateAuthority, SecretMount},
 };
 
-/// Checks that a node's status has every key of the released `sample`, and that the operator of every release
-/// can parse it.
+/// Checks that a node's status has every key of the released `sample`, and that the operator of the previous
+/// release can parse it.
 pub(super) fn check_status(sample: &str, status: &Value) {
     let text = serde_json::to_string_pretty(status).expect("plain data") + "\n";
     released::check(&format!("status/{sample}.json"), &text, |released, _| {
         json_values::incompatible_keys(&serde_json::from_str(released).expect("a sample of a status"), status)
     });
-    for programs in RELEASE_PARSERS {
-        let version = programs.version;
-        let read = (programs.parse_status)(&text);
-        assert_eq!(read, Ok(()), "the operator of {version} cannot read the status `{sample}`: {text}");
-    }
+    assert_eq!(
+        parse_status(&text),
+        Ok(()),
+        "the released operator cannot read the status `{sample}`: {text}"
+    );
 }
 
 /// Sends a request to the admin port, and returns the HTTP status code. The body is not read, because some
@@ -48,7 +48,7 @@ fn status(node: &Node) -> Value {
 }
 
 #[test]
-fn a_standalone_node_responds_as_in_every_release() {
+fn a_standalone_node_responds_as_in_the_previous_release() {
     let node = Node::temporary();
     check_status("lone", &status(&node));
     let pages = [
@@ -67,7 +67,7 @@ fn a_standalone_node_responds_as_in_every_release() {
 }
 
 #[test]
-fn a_node_sends_backups_as_in_every_release() {
+fn a_node_sends_backups_as_in_the_previous_release() {
     let mut codes = String::new();
     for on_admin in [false, true] {
         let yaml = format!("listeners: {{backupsOnAdmin: {on_admin}}}\n");
@@ -82,7 +82,7 @@ fn a_node_sends_backups_as_in_every_release() {
 
 #[test]
 #[ignore = "needs Valkey"]
-fn a_node_with_a_store_responds_as_in_every_release() {
+fn a_node_with_a_store_responds_as_in_the_previous_release() {
     let (server, data) = (TestServer::start(), temp_dir());
     let yaml =
         format!("log: {{valkey: {{shards: 1, room: lounge, urlFile: {}}}}}\n", server.url_file().display());
@@ -91,7 +91,7 @@ fn a_node_with_a_store_responds_as_in_every_release() {
 
 /// An earlier operator treats a node as unreachable if its status has an unknown value.
 #[test]
-fn operators_of_every_release_know_all_values_of_a_status() {
+fn the_operator_of_the_previous_release_knows_all_values_of_a_status() {
     let status = status(&Node::temporary());
     let cluster = |membership: String| serde_json::json!({"id": "", "membership": membership, "members": [], "groups": []});
     let values = variant_names::<NodeState>().into_iter().map(|name| ("state", name.into()));
@@ -102,16 +102,12 @@ fn operators_of_every_release_know_all_values_of_a_status() {
     for (key, value) in values {
         let mut status = status.clone();
         status[key] = value;
-        for programs in RELEASE_PARSERS {
-            let read = (programs.parse_status)(&status.to_string());
-            assert_eq!(
-                read,
-                Ok(()),
-                "the operator of {} cannot read {key} {}",
-                programs.version,
-                status[key]
-            );
-        }
+        assert_eq!(
+            parse_status(&status.to_string()),
+            Ok(()),
+            "the released operator cannot read {key} {}",
+            status[key]
+        );
     }
 }
 

@@ -119,7 +119,7 @@ pub(super) async fn older_crd_stops_the_operator(world: &mut World) -> Result<St
     let cron_job = ["get", "cronjob/annals-backup", "--output=jsonpath={.metadata.uid}"];
     let (stored, uid) = (room.get().await?, room.kubectl(&cron_job).await?);
     let current = cluster.kubectl_json(&["get", CRD]).await?;
-    let released = ["create", "--dry-run=client", "--filename", "dev/released/0.1.0/crd.yaml"];
+    let released = ["create", "--dry-run=client", "--filename", "dev/e2e/crd-without-backups.yaml"];
     let released = cluster.kubectl_json(&released).await?;
     let set_versions = |crd: &Value| {
         let patch = json!({"spec": {"versions": crd["spec"]["versions"]}}).to_string();

@@ -1,7 +1,7 @@
 //! Compares the JSON schemas of CustomResourceDefinitions and Helm charts (`values.schema.json`) with those
-//! of earlier releases.
+//! of the previous release.
 //!
-//! Reports everything that an earlier schema accepted and the current schema rejects.
+//! Reports everything that the released schema accepted and the current schema rejects.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +24,8 @@ const CONSTRAINT_KEYWORDS: [&str; 8] =
 const MERGE_STRATEGY_KEYWORDS: [&str; 3] =
     ["x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"];
 
-/// Asserts that the JSON schema `current` is backward compatible with the schema that each release recorded
-/// in the file `sample`.
+/// Asserts that the JSON schema `current` is backward compatible with the schema that the previous release
+/// recorded in the file `sample`.
 pub fn check(sample: &str, current: &Value) {
     check_with(sample, current, breaking_changes);
 }

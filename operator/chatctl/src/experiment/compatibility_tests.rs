@@ -1,5 +1,5 @@
-//! Checks that the experiment manifests and results of every release can still be read. The fixtures are in
-//! `dev/released`.
+//! Checks that the experiment manifests and results of the previous release, in `dev/released`, can still be read.
+//! So can the results that earlier releases have stored, in `tests/results`.
 
 use std::{fs, path::Path};
 
@@ -37,54 +37,52 @@ spec:
 ";
 
 #[test]
-fn experiments_of_every_release_are_still_accepted() {
+fn experiments_of_the_previous_release_are_still_accepted() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../manifests/experiments");
-    let mut accepted = 0;
-    for release in released::releases() {
-        release.record_sample("experiments/other-fields.yaml", OTHER_FIELDS);
-        for example in fs::read_dir(&examples).unwrap().map(|file| file.unwrap()) {
-            if example.path().extension().is_none_or(|extension| extension != "yaml") {
-                continue;
-            }
-            let text = fs::read_to_string(example.path()).unwrap();
-            release.record_sample(&format!("experiments/{}", example.file_name().display()), &text);
+    released::record_sample("experiments/other-fields.yaml", OTHER_FIELDS);
+    for example in fs::read_dir(&examples).unwrap().map(|file| file.unwrap()) {
+        if example.path().extension().is_none_or(|extension| extension != "yaml") {
+            continue;
         }
-        for (file, text) in release.samples("experiments") {
-            let parsed = parse(&text, &examples);
-            assert!(parsed.is_ok(), "{file} of {} is rejected now: {parsed:?}", release.version);
-            accepted += 1;
-        }
+        let text = fs::read_to_string(example.path()).unwrap();
+        released::record_sample(&format!("experiments/{}", example.file_name().display()), &text);
     }
-    assert!(accepted > 0, "no release has experiments");
+    for (file, text) in released::samples("experiments") {
+        let parsed = parse(&text, &examples);
+        assert!(parsed.is_ok(), "{file} is rejected now: {parsed:?}");
+    }
 }
 
 #[test]
-fn results_of_every_release_are_still_read_and_written() {
+fn results_of_the_previous_release_are_still_read_and_written() {
+    let current = serde_json::to_string_pretty(&current_results()).unwrap() + "\n";
+    released::check("experiment-results.json", &current, |released, current| {
+        assert_readable(released);
+        let [released, current] = [released, current].map(|text| serde_json::from_str(text).unwrap());
+        json_values::incompatible_keys(&released, &current)
+    });
+}
+
+#[test]
+fn results_of_earlier_releases_are_still_read() {
+    for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/results")).unwrap() {
+        assert_readable(&fs::read_to_string(file.unwrap().path()).unwrap());
+    }
+}
+
+fn current_results() -> Results {
     let mut results = simulated(&parse(OTHER_FIELDS, Path::new(".")).unwrap());
     results.cores = 2;
     results.runs[0].samples.truncate(1);
-    let current = serde_json::to_string_pretty(&results).unwrap() + "\n";
-    released::check("experiment-results.json", &current, |released, current| {
-        match serde_json::from_str::<Results>(released) {
-            Ok(results) => {
-                let html = html::tests::render(&results);
-                assert!(html.contains("HPA"), "the report must list the arms");
-                let comparison =
-                    terminal::comparison(&results, &serde_json::from_str(current).unwrap()).unwrap();
-                let has_other_definitions = !released.contains("metricsVersion");
-                assert_eq!(comparison.contains("define their metrics differently"), has_other_definitions);
-                assert!(!comparison.contains("0.0 ms"), "a simulation has no latency:\n{comparison}");
-                let values = [released, current].map(|text| serde_json::from_str(text).unwrap());
-                let mut problems = json_values::incompatible_keys(&values[0], &values[1]);
-                // Releases before 0.7 wrote 0 for these measurements if there was no data.
-                let is_corrected_zero = |problem: &String| {
-                    let keys = ["p50Ms", "p99Ms", "clientsCpu"];
-                    problem.ends_with("null") && keys.iter().any(|key| problem.contains(&format!(".{key}:")))
-                };
-                problems.retain(|problem| !is_corrected_zero(problem));
-                problems
-            }
-            Err(error) => vec![format!("cannot be read: {error}")],
-        }
-    });
+    results
+}
+
+/// Asserts that the results in `json` can be rendered as a report, and compared with current results.
+fn assert_readable(json: &str) {
+    let results: Results = serde_json::from_str(json).unwrap();
+    assert!(html::tests::render(&results).contains("HPA"), "the report must list the arms");
+    let comparison = terminal::comparison(&results, &current_results()).unwrap();
+    let has_other_definitions = !json.contains("metricsVersion");
+    assert_eq!(comparison.contains("define their metrics differently"), has_other_definitions);
+    assert!(!comparison.contains("0.0 ms"), "a simulation has no latency:\n{comparison}");
 }

@@ -1,9 +1,0 @@
-//! Feature levels of a room's log, as far as the operator has to know them. The chat node's source
-//! says what each level adds.
-
-/// The highest feature level that nodes of this version can read.
-pub const SUPPORTED: u16 = 3;
-
-/// From this level on, the nodes of a room agree on the number of failures to tolerate. Before,
-/// each leader follows its own configuration file, so that the number must not change.
-pub const AGREED_TOLERANCE: u16 = 3;

@@ -1,2 +1,0 @@
-# This chart has no values.
-{}

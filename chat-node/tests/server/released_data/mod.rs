@@ -6,7 +6,9 @@
 mod archived_channels;
 mod auditoriums;
 mod backups;
+mod closed_room;
 mod display_names;
+mod ended_rights;
 mod files;
 mod incidents;
 mod kept_channels;
@@ -80,9 +82,9 @@ fn features_of(sample: &Path) -> Features {
 /// The feature level at which a sample is opened.
 #[derive(Clone, Copy, PartialEq)]
 enum Level {
-    /// Level 7, at which all replies are those of the recording.
+    /// Level 7, at which all replies are those of the recording. Samples of later levels are skipped.
     Held,
-    /// The latest level. From level 8 on, the guest bob must send OPER again, because the samples do not record which
+    /// The latest level. From level 8 on, the guest bob must send OPER again, if the sample does not record which
     /// account made him a server operator.
     Latest,
 }
@@ -98,6 +100,9 @@ fn check_samples_at<R: SampleRoom>(level: Level, kind: &str, room: impl Fn(NodeB
     let provider = SampleProvider::start();
     for sample in samples_of(kind) {
         let features = features_of(&sample);
+        if level == Level::Held && features >= Features::EndedRights {
+            continue;
+        }
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
         let storage = FileStorage::of_sample(&sample);
         let mut room = room(provider.proxied_binary());
@@ -111,7 +116,8 @@ fn check_samples_at<R: SampleRoom>(level: Level, kind: &str, room: impl Fn(NodeB
             room.restore(&sample);
         }
         let addresses = room.start(&settings);
-        let new_operator = (level == Level::Latest && features >= Features::Accounts).then_some("bob");
+        let lacks_operator_source = (Features::Accounts..Features::EndedRights).contains(&features);
+        let new_operator = (level == Level::Latest && lacks_operator_source).then_some("bob");
         let answered =
             recordings::record_replies(&addresses, &recordings::parse_queries(&expected), new_operator);
         let [expected, answered] = [expected, answered].map(|recording| {
@@ -141,6 +147,9 @@ fn check_samples_at<R: SampleRoom>(level: Level, kind: &str, room: impl Fn(NodeB
         }
         if features >= Features::Provenance {
             check_level_7_data(room.first_node(), &provider, 2);
+        }
+        if features >= Features::EndedRights {
+            ended_rights::check(addresses[0], 2, &provider);
         }
     }
 }
@@ -194,6 +203,9 @@ fn check_points_in_time(kind: &str) {
             check_level_6_data(room.first_node(), &sample, day, true);
             if features_of(&sample) >= Features::Provenance {
                 check_level_7_data(room.first_node(), &provider, day);
+            }
+            if features_of(&sample) >= Features::EndedRights {
+                ended_rights::check(address, day, &provider);
             }
         }
     }
@@ -347,7 +359,7 @@ fn a_released_encrypted_log_archive_is_restored_to_a_point_in_time() {
 
 #[test]
 fn replaying_a_released_log_gives_the_same_states() {
-    for sample in ["local", incidents::KIND].into_iter().flat_map(samples_of) {
+    for sample in ["local", incidents::KIND, closed_room::KIND].into_iter().flat_map(samples_of) {
         let data = temp_dir();
         files::unpack(&sample, data.path());
         let compared = states::compare_with_snapshots(data.path());
@@ -426,6 +438,9 @@ fn make_samples() {
         incidents::make_sample(&directory.join(incidents::KIND));
         restores::make_sample(&directory.join(restores::KIND));
     }
+    if features >= Features::EndedRights {
+        closed_room::make_sample(&directory.join(closed_room::KIND), &provider);
+    }
 }
 
 /// Runs the scenario in `room`, saves the room's data as `sample`, and records the replies to a set of
@@ -463,6 +478,9 @@ fn make_sample(sample: &Path, room: &mut dyn SampleRoom, features: Features, pro
             auditoriums::write_day(node.irc, day);
             display_names::write_day(node.irc, day, provider);
             webhooks::write_addressees(node, day);
+        }
+        if features >= Features::EndedRights {
+            ended_rights::write_day(addresses[0], day, provider);
         }
         addresses
     };

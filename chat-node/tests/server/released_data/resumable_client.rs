@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
+use serde::{Deserialize, Serialize};
+
 use crate::client::{Client, tag};
 
 /// Capabilities of a client that can resume its session.
@@ -17,7 +19,7 @@ pub(super) struct ResumableClient {
 }
 
 /// The data that a client needs to resume its session.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Session {
     pub(super) nick: String,
     token: String,

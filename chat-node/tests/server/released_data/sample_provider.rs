@@ -66,6 +66,13 @@ impl SampleProvider {
         ResumableClient::from_registered(client.register(account, capabilities), account)
     }
 
+    /// Returns whether the room accepts a new token of `subject`.
+    ///
+    /// The token is older than every revocation in a sample, because the samples are dated 2100.
+    pub(super) fn accepts_token(&self, address: SocketAddr, subject: &str, username: &str) -> bool {
+        sign_in_at(address, &self.provider.token(subject, username, 300)).1.contains(" 900 ")
+    }
+
     /// Tries to sign in with a different subject whose username is `account`, and returns the server's reply.
     pub(super) fn sign_in_as_other_subject(&self, address: SocketAddr, account: &str) -> String {
         sign_in_at(address, &self.provider.token("a namesake", account, 300)).1

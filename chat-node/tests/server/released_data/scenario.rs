@@ -26,6 +26,8 @@ pub(super) enum Features {
     Uploads,
     /// 0.6.0: archived channels, auditoriums, topic history, display names, the provenance of backups.
     Provenance,
+    /// 0.7.0: suspensions, revoked tokens of the provider, kicks of accounts, rights that end with their source.
+    EndedRights,
 }
 
 impl Features {
@@ -36,7 +38,8 @@ impl Features {
             "0.3.0" => Self::Devices,
             "0.4.0" => Self::Segments,
             "0.5.0" => Self::Uploads,
-            _ => Self::Provenance,
+            "0.6.0" => Self::Provenance,
+            _ => Self::EndedRights,
         }
     }
 }

@@ -21,6 +21,7 @@ pub(crate) fn condition_details(status: &ChatRoomStatus) -> ConditionDetails {
         archive_failure: message(condition_types::ARCHIVED, "False").map(parse_archive_failure),
         failed_write_object: None,
         diverged_pods: Vec::new(),
+        lost_disks: None,
         spread_attempt: None,
         failover_capacity: message(condition_types::FAILOVER_LIMITED, "True")
             .and_then(parse_failover_capacity),

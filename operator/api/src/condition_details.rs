@@ -1,5 +1,6 @@
 //! `status.conditionDetails`: what the operator remembers about a room's conditions between reconciles.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,11 @@ pub struct ConditionDetails {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diverged_pods: Vec<String>,
 
+    /// Members whose disks are gone, if that has left a shard without a quorum. After 30 seconds, the Stalled condition
+    /// reports them with the reason MajorityLost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_disks: Option<LostDisks>,
+
     /// Latest attempt to separate voters that share a Kubernetes node. It keeps the operator from repeating a move that
     /// did not help.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,6 +47,16 @@ impl ConditionDetails {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// The Raft members that have lost their disks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LostDisks {
+    /// Names of the members.
+    pub members: Vec<String>,
+
+    /// Time since which the operator has seen exactly these disks missing.
+    pub since: Time,
 }
 
 /// The eviction of a pod, so that the scheduler places it on a free Kubernetes node.

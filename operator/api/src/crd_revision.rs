@@ -59,7 +59,7 @@ pub trait HasCrdRevision:
 }
 
 impl HasCrdRevision for ChatRoom {
-    const RELEASED_REVISIONS: &[&str] = &["r23f452d1", "re87c1993", "r7f8c1d3c"];
+    const RELEASED_REVISIONS: &[&str] = &["r23f452d1", "re87c1993", "r7f8c1d3c", "r6b6aad5c"];
 
     fn revision() -> &'static str {
         static REVISION: LazyLock<String> = LazyLock::new(|| compute_revision(&ChatRoom::crd()));

@@ -54,7 +54,7 @@ pub use backup::{
     RestoreResult, S3Bucket,
 };
 pub use chat::{Accounts, Chat, IdentityProvider, Registration};
-pub use condition_details::{ArchiveFailure, BackupFailure, ConditionDetails, SpreadAttempt};
+pub use condition_details::{ArchiveFailure, BackupFailure, ConditionDetails, LostDisks, SpreadAttempt};
 pub use crd::{chat_experiment_crd, chat_room_crd};
 pub use crd_revision::{CRD_REVISIONS_FIELD, CrdRevisions, HasCrdRevision};
 pub use data::{DataLoss, RoomData};

@@ -20,6 +20,8 @@ pub(crate) struct Disk {
     /// The node's last known view of the Raft cluster. A restarted node reports this view until it has caught
     /// up.
     last_known: Cluster,
+    /// The simulation step in which the node last received entries. A later step means a more complete log.
+    log_end: u64,
 }
 
 /// The PVC and the Kubernetes node of a running chat node.
@@ -47,12 +49,15 @@ pub(crate) struct RaftCluster {
     /// The committed membership.
     pub members: Vec<Member>,
     pub groups: Vec<RaftGroup>,
+    /// The shards of which a new member knows nothing, not even the voters, until it has caught up.
+    pub late_shards: BTreeSet<u16>,
     /// PVC names of the nodes that have caught up with the log.
     caught_up: BTreeSet<String>,
     /// Number of node failures to tolerate, according to the latest revision of the nodes' configuration.
     tolerance: Tolerance,
     shards: u16,
     last_id: u32,
+    steps: u64,
 }
 
 impl RaftCluster {
@@ -193,6 +198,7 @@ impl RaftCluster {
     /// Advances the simulation by one step: elects leaders, catches up followers, and applies membership
     /// changes.
     pub(crate) fn step(&mut self, running: &RunningNodes) {
+        self.steps += 1;
         self.elect(running);
         let led = |group: &RaftGroup| !group.leader.is_empty();
         if self.groups.first().is_some_and(led) {
@@ -312,18 +318,69 @@ impl RaftCluster {
         self.groups = groups;
     }
 
+    /// Updates the view of each running node that receives the log. A node that was restarted keeps its outdated
+    /// view until it has caught up.
     fn save_last_known_views(&mut self, running: &RunningNodes) {
         for RunningNode { claim, .. } in running.values() {
-            if self.is_from_other_cluster(&self.disks[claim]) {
+            let disk = &self.disks[claim];
+            let is_new_member = !disk.cluster.is_empty() && disk.last_known.members.is_empty();
+            let is_caught_up = self.caught_up.contains(claim);
+            if self.is_from_other_cluster(disk) || !(is_new_member || is_caught_up) {
                 continue;
             }
-            let reported = self.known_cluster(claim);
-            self.disks.get_mut(claim).expect("a node that runs has a disk").last_known = reported;
+            let mut view = self.known_cluster(claim);
+            if !is_caught_up {
+                for group in view.groups.iter_mut().filter(|group| self.late_shards.contains(&group.shard)) {
+                    group.voters.clear();
+                    group.learners.clear();
+                }
+            }
+            let disk = self.disks.get_mut(claim).expect("a node that runs has a disk");
+            disk.last_known = view;
+            disk.log_end = if is_caught_up { self.steps } else { 0 };
         }
     }
 
     /// Returns the Raft cluster status reported by the node that uses the PVC `claim`.
-    pub(crate) fn reported_cluster(&self, claim: &str) -> Cluster {
+    pub(crate) fn reported_cluster(&self, claim: &str, running: &RunningNodes) -> Cluster {
+        let view = self.view_of(claim);
+        Cluster { loss: self.quorum_loss(&view, &self.disks[claim], running).map(Box::new), ..view }
+    }
+
+    /// Returns the loss of quorum that the node with `disk` concludes from its `view`, which may be incomplete or
+    /// outdated.
+    fn quorum_loss(&self, view: &Cluster, disk: &Disk, running: &RunningNodes) -> Option<QuorumLoss> {
+        let peers = running.values().map(|node| &self.disks[&node.claim]);
+        let is_known = |peer: &&Disk| view.members.iter().any(|member| member.id == peer.member);
+        let reachable: Vec<_> = peers.filter(|peer| peer.cluster == disk.cluster).filter(is_known).collect();
+        let is_reachable = |id: &&String| reachable.iter().any(|peer| peer.member == **id);
+        let lost = view.groups.iter().filter(|group| {
+            !group.voters.is_empty()
+                && 2 * group.voters.iter().filter(is_reachable).count() <= group.voters.len()
+        });
+        let shards: Vec<_> =
+            lost.map(|group| ShardLoss { shard: group.shard, last_ms: 1_800_000_000_000 }).collect();
+        let ids = view.members.iter().map(|member| &member.id);
+        let ahead = reachable.iter().filter(|peer| peer.log_end > disk.log_end);
+        (!shards.is_empty()).then(|| QuorumLoss {
+            shards,
+            unreachable_members: ids.filter(|id| !is_reachable(id)).cloned().collect(),
+            preferred_member: ahead
+                .max_by_key(|peer| peer.log_end)
+                .map(|peer| peer.member.clone())
+                .unwrap_or_default(),
+            ..QuorumLoss::default()
+        })
+    }
+
+    /// Returns whether the disks of a majority of each shard's voters exist.
+    pub(crate) fn has_majority_of_disks(&self) -> bool {
+        self.groups.iter().all(|group| {
+            2 * group.voters.iter().filter(|id| self.claim_of(id).is_some()).count() > group.voters.len()
+        })
+    }
+
+    fn view_of(&self, claim: &str) -> Cluster {
         let disk = &self.disks[claim];
         if disk.cluster.is_empty() {
             return Cluster::default();
@@ -356,17 +413,13 @@ impl RaftCluster {
         for group in groups.iter_mut().filter(|group| group.leader != disk.member) {
             group.caught_up.clear();
         }
-        let lost = groups.iter().filter(|group| group.leader.is_empty());
-        let shards: Vec<_> =
-            lost.map(|group| ShardLoss { shard: group.shard, last_ms: 1_800_000_000_000 }).collect();
-        let loss = (!shards.is_empty()).then(|| Box::new(QuorumLoss { shards, ..QuorumLoss::default() }));
         let (id, members) = (disk.cluster.clone(), self.members.clone());
         Cluster {
             id,
             membership,
             members,
             groups,
-            loss,
+            loss: None,
             history: disk.history.clone(),
             diverged: false,
             tolerate: Some(self.tolerance.node_failures),

@@ -33,7 +33,7 @@ use crate::{
         observe::{Observed, adoption, data_record},
         plan::{
             CertificateWrite, Plan, StatefulView, Step, Target, claim_ownership, difference, object_key,
-            plan, zone_spread,
+            plan, unsafe_recovery, zone_spread,
         },
         report::{
             status::{ReconcileResult, status},
@@ -233,6 +233,11 @@ impl Model {
                 status_after(ReconcileResult::Applied(&room, &outcome))
             }
         };
+        let offer = format!("{}=", names::UNSAFE_RECOVERY_ANNOTATION);
+        if let Some(condition) = fresh.conditions.iter().find(|condition| condition.message.contains(&offer))
+        {
+            assert!(!self.cluster.has_majority_of_disks(), "a needless offer: {}", condition.message);
+        }
         let (reported, _) = status_to_write(self.room.status.as_ref(), fresh, self.now);
         writes.status = reported.is_some();
         self.room.status = reported.or(self.room.status.take());
@@ -270,11 +275,13 @@ impl Model {
             if wrote || acted {
                 continue;
             }
-            // The operator wakes up for this timeout, which is much shorter than the others.
+            // The operator wakes up for these timeouts, which are much shorter than the others.
             let spread_pods =
                 self.live_pods().filter(|pod| pod.spec.as_ref().is_some_and(requires_zone_spread));
             let suspensions = spread_pods.filter_map(zone_spread::suspension_due_at);
-            let Some(next) = suspensions.filter(|at| *at > self.now).min() else { return };
+            let lost_disks = self.status().condition_details.lost_disks.as_ref();
+            let timeouts = suspensions.chain(lost_disks.map(unsafe_recovery::confirmation_time));
+            let Some(next) = timeouts.filter(|at| *at > self.now).min() else { return };
             self.now = next;
         }
         panic!("the room does not settle; the last status: {:#?}", self.room.status);
@@ -457,12 +464,14 @@ impl Model {
                 self.cluster.remove_member(member, &believed);
             }
             Step::UnsafeRecovery { pod, request, .. } => {
+                let is_needless = self.cluster.has_majority_of_disks();
                 let running = self.running_nodes();
                 let host = &running[pod].host;
                 if let Err(why) = self.cluster.unsafe_recovery(&names::pvc(pod), pod, host, request) {
                     outcome.rejected_request = Some(Rejection { object: pod.clone(), message: why });
                     return;
                 }
+                assert!(!is_needless, "a needless unsafe recovery from {pod}");
             }
             Step::RestartNode { target } => {
                 let running = self.running_nodes();

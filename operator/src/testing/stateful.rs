@@ -240,7 +240,7 @@ impl Model {
         (name.clone(), RunningNode { claim: names::pvc(&name), host: self.host_of_pod(&name) })
     }
 
-    pub(super) fn step_stateful_kubelets(&mut self) {
+    pub(crate) fn step_stateful_kubelets(&mut self) {
         self.schedule_pods();
         let running = self.running_nodes();
         for (name, RunningNode { claim, .. }) in &running {
@@ -299,7 +299,7 @@ impl Model {
             }
             return;
         };
-        let mut reported = self.cluster.reported_cluster(claim);
+        let mut reported = self.cluster.reported_cluster(claim, running);
         reported.tolerate =
             reported.tolerate.filter(|_| self.feature_level.supports(Feature::ChangeableTolerance));
         let member = self.cluster.disks[claim].member.clone();

@@ -141,10 +141,12 @@ pub(super) fn may_have_cluster_data(cluster_view: &ClusterView<'_>, observed: &O
 
 /// Returns whether a pod has a provisioned volume.
 ///
-/// A pending PVC also counts if it is being restored from a backup, since that can take a long time.
+/// A pending PVC also counts if it names an existing volume, or if it is being restored from a backup, which can
+/// take a long time.
 pub(super) fn has_volume(pod: &str, observed: &Observed) -> bool {
     observed.claim_of(pod).is_some_and(|claim| {
         let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref());
-        phase != Some("Pending") || restored_volumes::is_restored_claim(claim)
+        let names_volume = claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some());
+        phase != Some("Pending") || names_volume || restored_volumes::is_restored_claim(claim)
     })
 }

@@ -387,7 +387,7 @@ fn plan_stateful_workload(room: &Room, view: &StatefulView<'_>, observed: &Obser
         replicas: scale_plan.replicas,
         partition: rollout::next_partition(observed, &template, scale_plan.replicas, rollout),
         step: bootstrap_step
-            .or_else(|| unsafe_recovery::recovery_step(stateful, cluster, observed))
+            .or_else(|| unsafe_recovery::recovery_step(view))
             .or_else(|| restored_volumes::mark_used_step(stateful, cluster, observed))
             .or_else(|| scale_plan.step.clone())
             .or_else(|| rollout::restart_to_apply_node_failures(view, observed)),

@@ -13,7 +13,7 @@ use super::{
     host_spread::{HostSpread, plan_host_spread},
     membership::{ScalePlan, scale_plan},
     rollout::{Rollout, rollout_state},
-    unsafe_recovery::{RecoveryCandidate, recovery_candidate},
+    unsafe_recovery::{MajorityLoss, find_majority_loss},
 };
 use crate::{
     reconcile::{
@@ -32,9 +32,8 @@ pub struct StatefulView<'a> {
     pub stateful: Stateful,
     pub cluster: ClusterView<'a>,
     pub bootstrap: Bootstrap,
-    /// The chat node from which to force a recovery, possibly losing data, if a shard has permanently lost
-    /// its quorum.
-    pub recovery: Option<RecoveryCandidate>,
+    /// The loss of disks that has left a shard without a quorum.
+    pub majority_loss: Option<MajorityLoss>,
     /// Names of the pods whose volumes have committed entries that the other members lack.
     pub diverged_pods: Vec<String>,
     pub scale_plan: ScalePlan,
@@ -57,7 +56,7 @@ impl<'a> StatefulView<'a> {
         }
         let view = Self {
             bootstrap: plan_bootstrap(&stateful, &cluster, observed),
-            recovery: recovery_candidate(&stateful, &cluster, observed),
+            majority_loss: find_majority_loss(chat_room, &stateful, &cluster, observed, now),
             rollout: rollout_state(&stateful, &cluster, observed, &scale_plan, now),
             stateful,
             cluster,

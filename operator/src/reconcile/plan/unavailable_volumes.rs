@@ -87,10 +87,22 @@ impl MembershipPlanner<'_> {
                 provisioned_for.as_deref().unwrap_or("(unknown)")
             ),
         };
+        let alternative = if self.is_volume_dispensable() {
+            format!(
+                "If that will not happen, run {delete_claim}. The chat node then rejoins the room with an empty volume"
+            )
+        } else {
+            "Keep its volume, which may have data that the running nodes lack".to_owned()
+        };
         Some(Err(format!(
-            "pod {pod} cannot be scheduled: {cause}. The pod starts once there is capacity. If that will not \
-             happen, run {delete_claim}. The chat node then rejoins the room with an empty volume"
+            "pod {pod} cannot be scheduled: {cause}. The pod starts once there is capacity. {alternative}"
         )))
+    }
+
+    /// Returns whether the running nodes have a quorum and the history of every shard.
+    fn is_volume_dispensable(&self) -> bool {
+        self.cluster_view.all_shards_have_leader(self.stateful)
+            && !self.cluster_view.may_be_missing_history(self.stateful)
     }
 
     /// Returns the step that deletes a PVC whose Kubernetes node, `host`, is gone. If the PVC must be kept, returns

@@ -1,17 +1,22 @@
 //! Unsafe recovery of a stateful room in which a shard has lost so many disks that it cannot regain its
 //! quorum.
 //!
-//! This module finds the chat node with the most complete data, and what the room would lose by continuing
-//! with that node alone. The request is sent only after an administrator has annotated the room.
+//! This module decides whether the disks are lost, and finds the chat node with the most complete data. The request
+//! is sent only after an administrator has annotated the room.
 //!
-//! The chat nodes decide which of them has the most data, since they can see each other's logs. All other
-//! nodes reject the request.
+//! A node without a quorum may know only some shards, or outdated voters. Its report is therefore evidence only if
+//! every other disk of the room is accounted for: the disk is known to be gone, or its node responds. The chat
+//! nodes decide which of them has the most data, since they can see each other's logs.
 
-use contract::status::{Cluster, Member, QuorumLoss};
+use std::collections::BTreeSet;
+
+use api::{ChatRoom, LostDisks, names};
+use contract::status::{Cluster, Member, Membership, QuorumLoss};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use workloads::pods;
 
-use super::{Step, bootstrap::has_volume};
+use super::{StatefulView, Step, bootstrap::has_volume, membership};
 use crate::{
     reconcile::observe::{
         Observed,
@@ -20,14 +25,34 @@ use crate::{
     room::Stateful,
 };
 
-/// The chat node from which a room can be recovered after it has permanently lost its Raft quorum.
+/// How long the same disks must be missing before they count as lost.
+///
+/// This outlasts a lagging watch cache, a tool that restores PVCs one by one, and the few seconds in which
+/// the chat nodes notice a peer's return.
+const CONFIRMATION_DELAY: SignedDuration = SignedDuration::from_secs(30);
+
+/// The loss of so many disks that a shard has no quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MajorityLoss {
+    /// The members whose disks are gone, and since when. The status stores this record.
+    pub disks: LostDisks,
+    /// Whether the disks have been gone for [`CONFIRMATION_DELAY`].
+    pub is_confirmed: bool,
+    pub remedy: Remedy,
+}
+
+/// What an administrator can do about a [`MajorityLoss`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// Bring back the listed pods. They do not respond, and their disks may have newer data, or restore the quorum.
+    BringBack(Vec<String>),
+    /// Continue with the data of one chat node.
+    UnsafeRecovery(RecoveryCandidate),
+}
+
+/// The chat node with the most complete data, from which a room can be recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryCandidate {
-    /// Names of the chat nodes that have lost their disks.
-    pub nodes_without_disk: Vec<String>,
-    /// Names of the nodes that are unreachable but may still have their disks.
-    pub unreachable: Vec<String>,
-    /// Name of the pod whose chat node has the most complete data.
     pub pod: String,
     /// Raft member ID of the chat node in `pod`.
     pub member: String,
@@ -36,89 +61,115 @@ pub struct RecoveryCandidate {
     pub loss: QuorumLoss,
 }
 
-/// Returns the chat node to recover from, if at least half of a shard's voters have lost their disks.
-///
-/// Unreachable nodes do not count as lost, because they may return with their disks.
-pub(super) fn recovery_candidate(
+/// Returns the time from which `disks` count as lost.
+pub fn confirmation_time(disks: &LostDisks) -> Timestamp {
+    disks.since.0 + CONFIRMATION_DELAY
+}
+
+/// Returns the loss of disks that has left a shard without a quorum, if there is one.
+pub(super) fn find_majority_loss(
+    chat_room: &ChatRoom,
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
     observed: &Observed,
-) -> Option<RecoveryCandidate> {
-    let cluster = stateful.cluster_id.clone()?;
-    let nodes = &cluster_view.nodes;
-    let has_most_data = |node: &&ClusterNode<'_>| {
-        reported_quorum_loss(node, &cluster).is_some_and(|loss| loss.preferred_member.is_empty())
+    now: Timestamp,
+) -> Option<MajorityLoss> {
+    let cluster = stateful.cluster_id.as_ref()?;
+    let (members, remedy) =
+        cluster_view.nodes.iter().find_map(|node| assess_report(node, cluster, cluster_view, observed))?;
+    let recorded = chat_room.status.as_ref().and_then(|status| status.condition_details.lost_disks.as_ref());
+    let disks = match recorded {
+        Some(recorded) if recorded.members == members => recorded.clone(),
+        _ => LostDisks { members, since: Time(now) },
     };
-    let node = nodes.iter().find(has_most_data)?;
+    Some(MajorityLoss { is_confirmed: now >= confirmation_time(&disks), disks, remedy })
+}
+
+/// Returns the names of the members that have lost their disks, and the remedy, if the report of `node` shows that
+/// this loss has cost a shard its quorum.
+fn assess_report(
+    node: &ClusterNode<'_>,
+    cluster: &str,
+    cluster_view: &ClusterView<'_>,
+    observed: &Observed,
+) -> Option<(Vec<String>, Remedy)> {
     let reported = node.cluster()?;
-    let is_gone = |id: &&String| {
-        let member = reported.members.iter().find(|member| member.id == **id);
-        member.is_some_and(|member| has_lost_disk(member, cluster_view, observed))
-    };
-    let has_lost_quorum = |voters: &Vec<String>| 2 * voters.iter().filter(is_gone).count() >= voters.len();
-    if !reported.groups.iter().any(|group| has_lost_quorum(&group.voters)) {
+    let loss = reported_quorum_loss(node, cluster).filter(|loss| loss.preferred_member.is_empty())?;
+    let has_leaderless_shard = loss.shards.iter().any(|lost| cluster_view.leader(lost.shard).is_none());
+    if !has_leaderless_shard || may_be_behind_unknown_member(reported, cluster_view) {
         return None;
     }
-    let is_reporting =
-        |member: &&Member| nodes.iter().any(|node| node.member_id() == Some(member.id.as_str()));
-    let silent = reported.members.iter().filter(|member| !is_reporting(member));
-    let (gone, unreachable): (Vec<_>, Vec<_>) = silent.partition(|member| is_gone(&&member.id));
-    let names = |members: Vec<&Member>| members.into_iter().map(|member| member.name.clone()).collect();
-    Some(RecoveryCandidate {
-        nodes_without_disk: names(gone),
-        unreachable: names(unreachable),
-        pod: node.pod.name_any(),
-        member: node.member_id()?.to_owned(),
-        loss: reported_quorum_loss(node, &cluster)?.clone(),
-        cluster,
+    let unreachable = reported.members.iter().filter(|member| loss.unreachable_members.contains(&member.id));
+    let (gone, with_disk): (Vec<_>, Vec<_>) =
+        unreachable.partition(|member| has_lost_disk(member, cluster_view, observed));
+    if gone.is_empty() {
+        return None;
+    }
+    let mut awaited = silent_pods_with_volumes(cluster_view, observed);
+    awaited.extend(with_disk.iter().map(|member| member.name.clone()));
+    let remedy = if awaited.is_empty() {
+        Remedy::UnsafeRecovery(RecoveryCandidate {
+            pod: node.pod.name_any(),
+            member: node.member_id()?.to_owned(),
+            cluster: cluster.to_owned(),
+            loss: loss.clone(),
+        })
+    } else if reported.groups.iter().any(|group| includes_half_of(&gone, &group.voters)) {
+        Remedy::BringBack(awaited.into_iter().collect())
+    } else {
+        return None;
+    };
+    let names: BTreeSet<_> = gone.iter().map(|member| member.name.clone()).collect();
+    Some((names.into_iter().collect(), remedy))
+}
+
+/// Returns whether `members` include at least half of `voters`. An empty list of voters means that they are unknown.
+fn includes_half_of(members: &[&Member], voters: &[String]) -> bool {
+    let included = members.iter().filter(|member| voters.contains(&member.id)).count();
+    included > 0 && 2 * included >= voters.len()
+}
+
+/// Returns whether a running member is missing from `reported`, and may have more data.
+///
+/// A node compares its log only with the members that it knows.
+fn may_be_behind_unknown_member(reported: &Cluster, cluster_view: &ClusterView<'_>) -> bool {
+    cluster_view.nodes.iter().any(|other| {
+        let is_known = reported.members.iter().any(|member| other.member_id() == Some(member.id.as_str()));
+        let prefers_another_member =
+            reported_quorum_loss(other, &reported.id).is_some_and(|loss| !loss.preferred_member.is_empty());
+        other.membership() == Some(Membership::Member) && !is_known && !prefers_another_member
     })
+}
+
+/// Returns the names of the StatefulSet's pods that have a volume, but have not reported what the volume contains.
+fn silent_pods_with_volumes(cluster_view: &ClusterView<'_>, observed: &Observed) -> BTreeSet<String> {
+    (0..membership::current_replicas(observed).unwrap_or_default())
+        .filter(|ordinal| cluster_view.node(*ordinal).and_then(ClusterNode::member_id).is_none())
+        .map(|ordinal| names::pod(&cluster_view.room, ordinal))
+        .filter(|pod| has_volume(pod, observed))
+        .collect()
 }
 
 /// Returns a step that forces the Raft cluster to recover from the single chat node that an administrator has
 /// chosen.
 ///
-/// Returns `None` while all shards have a leader. The chosen node may then merely be partitioned, and would
-/// abandon a working cluster.
-pub(super) fn recovery_step(
-    stateful: &Stateful,
-    cluster_view: &ClusterView<'_>,
-    observed: &Observed,
-) -> Option<Step> {
-    let request = stateful.unsafe_recovery.as_ref()?;
-    let cluster = stateful.cluster_id.as_ref().filter(|cluster| **cluster == request.abandoned_cluster)?;
-    if cluster_view.all_shards_have_leader(stateful) {
+/// Returns `None` unless the status offers a recovery, because the room may still have the annotation from an
+/// earlier outage.
+pub(super) fn recovery_step(view: &StatefulView<'_>) -> Option<Step> {
+    let MajorityLoss { is_confirmed: true, remedy: Remedy::UnsafeRecovery(candidate), .. } =
+        view.majority_loss.as_ref()?
+    else {
         return None;
-    }
-    let node = cluster_view.nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
-    let loss = reported_quorum_loss(node, cluster)?.clone();
-    (!will_regain_quorum(node.cluster()?, cluster_view, observed)).then(|| Step::UnsafeRecovery {
+    };
+    let request = view.stateful.unsafe_recovery.as_ref()?;
+    // Several members can have equally complete data. A member that has less data rejects the request.
+    let node = view.cluster.nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
+    let loss = reported_quorum_loss(node, &candidate.cluster)?.clone();
+    (request.abandoned_cluster == candidate.cluster).then(|| Step::UnsafeRecovery {
         pod: node.pod.name_any(),
         uid: node.pod.uid().unwrap_or_default(),
         request: request.clone(),
         loss,
-    })
-}
-
-/// Returns whether every shard is expected to regain its quorum without intervention.
-///
-/// A shard will do so if a majority of its voters are responding, or are starting with their volumes intact.
-///
-/// This check prevents a needless unsafe recovery. For example, the first node to start after hibernation has
-/// no quorum yet, and the room may still have a recovery annotation from an earlier outage.
-fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
-    let is_available = |member: &Member| {
-        let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
-        if let Some(id) = node.and_then(ClusterNode::member_id) {
-            return id == member.id;
-        }
-        let is_starting = |node: &ClusterNode<'_>| {
-            node.is_active() && pods::is_starting(node.pod) && pods::find_problem(node.pod).is_none()
-        };
-        has_volume(&member.name, observed) && node.is_none_or(is_starting)
-    };
-    reported.groups.iter().all(|group| {
-        let voters = reported.members.iter().filter(|member| group.voters.contains(&member.id));
-        2 * voters.filter(|member| is_available(member)).count() > group.voters.len()
     })
 }
 
@@ -148,71 +199,5 @@ fn has_lost_disk(member: &Member, cluster_view: &ClusterView<'_>, observed: &Obs
     match ordinal.and_then(|ordinal| cluster_view.node(ordinal)) {
         Some(node) => node.has_empty_volume() && node.member_id().is_some_and(|id| id != member.id),
         None => !has_volume(&member.name, observed),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{
-        nodes::NodeView,
-        reconcile::{observe::cluster_view::cluster_view, validate::stateful_settings},
-        testing::{Model, stateful_room},
-    };
-
-    #[test]
-    fn no_unsafe_recovery_on_a_partitioned_node_while_quorum_exists() {
-        let mut model = Model::new(stateful_room(3, 1));
-        model.settle();
-        let mut stateful = stateful_settings(&model.room, &model.observed).unwrap();
-        let member = model.cluster.disks["data-lounge-0"].member.clone();
-        stateful.unsafe_recovery = Some(contract::status::UnsafeRecoveryRequest {
-            member,
-            abandoned_cluster: stateful.cluster_id.clone().unwrap(),
-        });
-        let uid = |ordinal: usize| model.observed.pods[ordinal].uid().unwrap();
-        let (cut_off, others) = (uid(0), [uid(1), uid(2)]);
-        let Some(NodeView::Reported(status)) = model.observed.nodes.get_mut(&cut_off) else {
-            panic!("no status")
-        };
-        let reported = status.cluster.as_mut().unwrap();
-        reported.loss = Some(Box::default());
-        reported.groups.iter_mut().for_each(|group| group.leader.clear());
-        let leads = |group: &mut contract::status::RaftGroup| {
-            let next = group
-                .voters
-                .iter()
-                .find(|voter| **voter != stateful.unsafe_recovery.as_ref().unwrap().member);
-            group.leader.clone_from(next.unwrap());
-        };
-        for uid in &others {
-            let Some(NodeView::Reported(status)) = model.observed.nodes.get_mut(uid) else {
-                panic!("no status")
-            };
-            status.cluster.as_mut().unwrap().groups.iter_mut().for_each(leads);
-        }
-        let step = |model: &Model| {
-            let cluster = stateful.cluster_id.as_deref();
-            super::recovery_step(
-                &stateful,
-                &cluster_view("lounge", cluster, &model.observed),
-                &model.observed,
-            )
-        };
-        assert_eq!(step(&model), None);
-        for uid in others {
-            model.observed.nodes.insert(uid, NodeView::Unreachable("gone".into()));
-        }
-        assert!(step(&model).is_some());
-
-        // As after hibernation: the other pods are starting, or do not exist yet.
-        for pod in &mut model.observed.pods[1..] {
-            std::sync::Arc::make_mut(pod).status = None;
-        }
-        assert_eq!(step(&model), None);
-        model.observed.pods.truncate(1);
-        assert_eq!(step(&model), None);
-        model.observed.claims.truncate(1);
-        assert!(step(&model).is_some());
     }
 }

@@ -56,12 +56,17 @@ pub(super) fn stalled_reason(
 ) -> Option<ReasonAndMessage> {
     let missing = cluster.shards_with_missing_history();
     if !missing.is_empty() && !room.is_restore_unrecorded {
+        let remedy = match &cluster.members_without_history_report()[..] {
+            [] => format!(
+                "Start the nodes whose volumes may contain it, or restore a backup into a new room. To continue \
+                 without that history, set spec.mode.stateful.abandonHistoryOf to \"{}\"",
+                stateful.cluster_id.as_ref()?
+            ),
+            members => format!("Bring back {}, whose volumes may contain it", members.join(", ")),
+        };
         let message = format!(
-            "no node has the older history of {}, so requests for that history and all backups fail. Start \
-             the nodes whose volumes may contain it, or restore a backup into a new room. To continue \
-             without that history, set spec.mode.stateful.abandonHistoryOf to \"{}\"",
+            "no running node has the older history of {}, so requests for that history and all backups fail. {remedy}",
             format_shards(&missing),
-            stateful.cluster_id.as_ref()?
         );
         return Some(ReasonAndMessage::new(condition_types::HISTORY_MISSING, message));
     }

@@ -17,7 +17,7 @@ use crate::{
             StatefulView,
             bootstrap::{Bootstrap, VolumeFault},
             rollout::Rollout,
-            unsafe_recovery::RecoveryCandidate,
+            unsafe_recovery::{MajorityLoss, RecoveryCandidate, Remedy},
             unschedulable_update,
         },
     },
@@ -98,24 +98,30 @@ fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool
         && view.stateful.unsafe_recovery.as_ref().is_some_and(|it| clusters.contains(&it.abandoned_cluster))
 }
 
-/// Returns a `LogDiverged` reason if nodes have committed entries that the other nodes lack, unless the other nodes'
-/// disks are gone.
+/// Returns a `LogDiverged` reason if nodes have committed entries that the other nodes lack.
+///
+/// The command that deletes the diverged volumes is offered only while every shard has a leader. Otherwise, these
+/// volumes may have the only copy of the room's data.
 pub(super) fn diverged_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let pods = &view.diverged_pods;
-    if pods.is_empty() || view.recovery.is_some() {
+    if pods.is_empty() {
         return None;
     }
-    let objects: Vec<_> = pods.iter().map(|pod| format!("pvc/{} pod/{pod}", names::pvc(pod))).collect();
+    let keep_other_data = if view.cluster.all_shards_have_leader(&view.stateful) {
+        let objects: Vec<_> = pods.iter().map(|pod| format!("pvc/{} pod/{pod}", names::pvc(pod))).collect();
+        format!("run {}", kubectl_command(namespace, &format!("delete {}", objects.join(" "))))
+    } else {
+        "first bring these nodes back".to_owned()
+    };
     Some(ReasonAndMessage::new(
         condition_types::LOG_DIVERGED,
         format!(
             "the log of {} has committed entries that the other nodes lack, probably because disks were rolled back. \
-             A diverged node serves no clients, and its volume is kept. To keep the other nodes' data, run {}. To keep \
-             the diverged data instead, back up the room, delete the PersistentVolumeClaims and pods of the nodes that have \
-             not diverged, and run the command that this condition then shows. Either choice loses the messages that \
-             only the other side has",
+             A diverged node serves no clients, and its volume is kept. To keep the other nodes' data, \
+             {keep_other_data}. To keep the diverged data instead, back up the room, delete the PersistentVolumeClaims \
+             and pods of the nodes that have not diverged, and run the command that this condition then shows. Either \
+             choice loses the messages that only the other side has",
             pods.join(", "),
-            kubectl_command(namespace, &format!("delete {}", objects.join(" "))),
         ),
     ))
 }
@@ -124,25 +130,29 @@ pub(super) fn diverged_reason(view: &StatefulView<'_>, namespace: &str) -> Optio
 ///
 /// The room then accepts no messages until an administrator decides how to recover it.
 pub(super) fn majority_lost_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
-    let RecoveryCandidate { nodes_without_disk, unreachable, pod, member, cluster, loss } =
-        view.recovery.as_ref()?;
-    let first = match &unreachable[..] {
-        [] => String::new(),
-        names => format!(", but first bring back {}, which may have newer data", names.join(", ")),
+    let MajorityLoss { disks, remedy, .. } = view.majority_loss.as_ref().filter(|loss| loss.is_confirmed)?;
+    let advice = match remedy {
+        Remedy::BringBack(pods) => format!(
+            "Bring back {}, which may have newer data. If such a node's disk is permanently lost too, delete its \
+             PersistentVolumeClaim and its pod. This condition then shows how to continue",
+            pods.join(", ")
+        ),
+        Remedy::UnsafeRecovery(RecoveryCandidate { pod, member, cluster, loss }) => {
+            let (room, annotation) = (&view.cluster.room, names::UNSAFE_RECOVERY_ANNOTATION);
+            format!(
+                "Otherwise, the room can continue with the data of node {pod}, which is the most complete. To \
+                 continue from {pod}, run `kubectl annotate chatroom {room} --namespace {namespace} --overwrite \
+                 {annotation}={member}@{cluster}`. Data loss: {}",
+                loss.describe(nodes::format_unix_millis),
+            )
+        }
     };
-    let (room, annotation) = (&view.cluster.room, names::UNSAFE_RECOVERY_ANNOTATION);
-    let annotate = format!(
-        "`kubectl annotate chatroom {room} --namespace {namespace} --overwrite {annotation}={member}@{cluster}`"
-    );
     Some(ReasonAndMessage::new(
         condition_types::MAJORITY_LOST,
         format!(
-            "the disks of {} are lost, which leaves a shard without a majority of its voters: the room \
-             cannot accept messages. If these disks still exist, reattach them. Otherwise, the room can \
-             continue with the data of node {pod}, which is the most complete{first}. To continue from \
-             {pod}, run {annotate}. Data loss: {}",
-            nodes_without_disk.join(", "),
-            loss.describe(nodes::format_unix_millis),
+            "the disks of {} are lost, which leaves a shard without a majority of its voters: the room cannot accept \
+             messages. If these disks still exist, reattach them. {advice}",
+            disks.members.join(", "),
         ),
     ))
 }

@@ -179,6 +179,7 @@ pub fn status(
             .and_then(|outcome| failed_writes::failed_write_object(&room_conditions, &outcome.failed_writes)),
         failover_capacity: exceeded_capacity.filter(|_| is_failover_limited),
         diverged_pods: view.map(|view| view.diverged_pods.clone()).unwrap_or_default(),
+        lost_disks: view.and_then(|view| Some(view.majority_loss.as_ref()?.disks.clone())),
         spread_attempt: view.and_then(|view| view.host_spread.attempt.clone()),
     };
     let scaling_decision = || observed.scaling.decision.clone().or_else(|| old?.autoscaling.clone());
@@ -389,6 +390,7 @@ pub fn next_status_change_at(
                 .and_then(|guarantees| redundancy::grace_period_end(guarantees, observed)),
         )
         .chain(retention::reduction_deadline(observed))
+        .chain(status.condition_details.lost_disks.as_ref().map(plan::unsafe_recovery::confirmation_time))
         .filter(|&at| at > now)
         .min()
 }

@@ -67,7 +67,8 @@ impl Node {
     /// Returns the shards that have lost their quorum, and the data that would be lost if this member forced
     /// a recovery.
     ///
-    /// Returns `None` if every shard has a quorum, or if it is not known yet which members are reachable.
+    /// Returns `None` if every shard has a quorum, or if it is not known yet which members are reachable. A node that
+    /// is still catching up may know voters that it does not know as members, and has not polled.
     pub(crate) fn quorum_loss(&self) -> Option<QuorumLoss> {
         let now = self.now();
         if !self.unsafe_recovery.is_reachability_known(now) {
@@ -77,7 +78,9 @@ impl Node {
         let reachable: BTreeSet<u64> = others.keys().copied().chain([self.me.0]).collect();
         let voters: Vec<_> = self.groups.iter().map(|group| required_voter_sets(&group.metrics())).collect();
         let lost = groups_without_quorum(&voters, &reachable);
-        if lost.is_empty() {
+        let unreachable = self.members().into_keys().filter(|id| !reachable.contains(id));
+        let unreachable_members: Vec<_> = unreachable.map(format_member_id).collect();
+        if lost.is_empty() || unreachable_members.is_empty() {
             return None;
         }
         let of_shard = |shard: &u16| ShardLoss {
@@ -88,12 +91,7 @@ impl Node {
         Some(QuorumLoss {
             history_elsewhere,
             history_lost,
-            unreachable_members: self
-                .members()
-                .into_keys()
-                .filter(|id| !reachable.contains(id))
-                .map(format_member_id)
-                .collect(),
+            unreachable_members,
             preferred_member: more_complete_member(&lost, &self.log_ends(), &others)
                 .map(format_member_id)
                 .unwrap_or_default(),
@@ -162,7 +160,9 @@ pub(crate) async fn run_unsafe_recovery(node: Arc<Node>) {
             && let Err(reason) = try_prepare_recovery(&node).await
         {
             tracing::info!(%reason, "the unsafe recovery is not possible yet");
-            if node.now().saturating_sub(at) >= RECOVERY_TIMEOUT {
+            // A request must not wait for another outage after the members have returned.
+            let is_obsolete = matches!(reason, PrepareError::QuorumRegained);
+            if is_obsolete || node.now().saturating_sub(at) >= RECOVERY_TIMEOUT {
                 tracing::warn!(%reason, "the unsafe recovery was cancelled");
                 node.unsafe_recovery.state().request = RecoveryRequest::None;
             }

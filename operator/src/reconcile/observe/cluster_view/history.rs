@@ -33,6 +33,12 @@ impl<'a> ClusterView<'a> {
             .filter_map(|node| Some((self.member(node.member_id()?)?, node.cluster()?.history.as_deref()?)))
     }
 
+    /// Returns the names of the members that have not reported which history they store.
+    pub fn members_without_history_report(&self) -> Vec<&'a str> {
+        let silent = self.members().iter().filter(|member| self.stored_history(&member.id).is_none());
+        silent.map(|member| member.name.as_str()).collect()
+    }
+
     fn has_incomplete_history(&self, id: &str, shard: u16) -> bool {
         self.stored_history(id).is_some_and(|stored| stored.shard(shard).extent != HistoryExtent::Whole)
     }

@@ -138,6 +138,16 @@ fn missing_history_is_reported_and_blocks_no_drain() {
 }
 
 #[test]
+fn history_on_an_unreachable_member_is_not_offered_for_abandonment() {
+    let mut model = split_room(3);
+    store(&mut model, 500, "WWCW WWCW WWWW");
+    model.hosts_down.insert("host-2".into());
+    model.settle();
+    let message = condition(&model, STALLED);
+    assert!(message.contains("Bring back lounge-2") && !message.contains("abandonHistoryOf"), "{message}");
+}
+
+#[test]
 fn volume_of_a_former_member_is_not_deleted_while_history_is_missing() {
     let mut model = split_room(4);
     edit(&mut model, |stateful| stateful.storage.retain = Retain::Delete);

@@ -39,3 +39,16 @@ fn a_diverged_member_is_not_removed_even_if_it_stops_reporting() {
     assert!(model.observed.claim_of("lounge-3").is_some());
     assert_eq!(reason(&model, condition_types::STALLED), Some(condition_types::LOG_DIVERGED));
 }
+
+#[test]
+fn the_only_remaining_volume_is_not_offered_for_deletion() {
+    let mut model = started(3);
+    report_divergence(&mut model, 2);
+    model.lose_disk(0);
+    model.hosts_down = ["host-1".to_owned()].into();
+    model.step_kubernetes();
+    report_divergence(&mut model, 2);
+    assert_eq!(reason(&model, condition_types::STALLED), Some(condition_types::LOG_DIVERGED));
+    let text = message(&model, condition_types::STALLED);
+    assert!(!text.contains("delete pvc/data-lounge-2"), "{text}");
+}

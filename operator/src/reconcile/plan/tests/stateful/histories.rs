@@ -231,6 +231,33 @@ proptest! {
         prop_assert_eq!((status.ready_replicas, members(&model).len()), (nodes, usize::try_from(nodes).unwrap()));
     }
 
+    /// While the disks exist, no outage leads to an unsafe recovery, even if the room has the annotation and its
+    /// nodes know only some shards, or outdated voters. The model panics if a recovery is offered or performed.
+    #[test]
+    fn no_outage_leads_to_an_unsafe_recovery(
+        late_shards in proptest::collection::btree_set(1..5_u16, 0..4),
+        (failures, initial_replicas) in (0..2_u16, 1..6_i32),
+        outages in proptest::collection::vec((1..7_i32, 0..12_u8, hosts(1..6), 0..7_i32), 1..4),
+        environment in environment(),
+    ) {
+        let mut model = start(environment.create_room(initial_replicas, failures));
+        model.cluster.late_shards = late_shards;
+        let cluster = model.status().cluster.clone().unwrap().id;
+        for (replicas, rounds, down, annotated) in outages {
+            scale(&mut model, replicas);
+            apply_event(&mut model, &Event::Rounds(rounds), &mut 1);
+            if let Some(disk) = model.cluster.disks.get(&format!("data-lounge-{annotated}")) {
+                let annotation = format!("{}@{cluster}", disk.member);
+                model.room.annotations_mut().insert(names::UNSAFE_RECOVERY_ANNOTATION.into(), annotation);
+            }
+            model.hosts_down = down;
+            settle_after_timeouts(&mut model);
+        }
+        run_and_settle(&mut model, &[], initial_replicas, failures);
+        let status = model.status();
+        prop_assert_eq!((status.summary.as_str(), &status.cluster.as_ref().unwrap().id), ("Serving", &cluster));
+    }
+
     /// After any sequence of events, the room settles with the desired number of members and
     /// serves. The model panics if a second room is bootstrapped, a shard would lose its majority,
     /// the pod or volume of a member is removed, or a node is replaced while a shard lacks

@@ -172,6 +172,7 @@ export class ChatClient {
     this.#reloaded = false;
     this.#store.setStaying(stays);
     this.#store.update({ signedIn: false, signInToken: '', signedInAt: this.#environment.now() });
+    this.lifetimes.withdrawRequested();
     this.#channels.ask(suggested ? [] : channels);
     this.lifetimes.noteRequested(channels);
     this.#dispatch({ type: 'joinsPending', channels });
@@ -592,7 +593,7 @@ export class ChatClient {
     this.#reloaded = false;
     const unsent = this.#sender.entries.map(({ target }) => keyOf(target));
     this.#lostChannels.remove(this.#channels.finishList(this.state), unsent);
-    this.#joinAtStart(this.#store.record.channels);
+    this.#joinAtStart(this.#pendingJoins());
     for (const [key, buffer] of this.state.buffers) {
       if (buffer.kind === 'direct') this.#reloadHistory(key);
     }
@@ -614,6 +615,10 @@ export class ChatClient {
     this.#dispatch({ type: 'erased', key });
     this.search.noteErasure();
     this.history.loadLatest(key);
+  }
+
+  #pendingJoins() {
+    return [...this.state.buffers.values()].filter((buffer) => buffer.pendingJoin).map(({ name }) => name);
   }
 
   #join(channels, adapt = (line) => line) {
@@ -675,8 +680,7 @@ export class ChatClient {
       this.#counts.requestAll({ opensDirects, notifies: this.#hasBeenOnline });
     }
     this.#hasBeenOnline = true;
-    const pending = [...this.state.buffers.values()].filter((buffer) => buffer.pendingJoin);
-    this.#join(pending.map(({ name }) => name).filter((name) => this.#reloaded || this.#channels.isUnanswered(name)));
+    this.#join(this.#pendingJoins().filter((name) => this.#reloaded || this.#channels.isUnanswered(name)));
     this.#reloaded = false;
     this.#conversationsWithGaps.clear();
     this.#sender.flush();
@@ -690,6 +694,7 @@ export class ChatClient {
   }
 
   #showLoginError({ type, code, nick, text }) {
+    this.lifetimes.withdrawRequested();
     if (code === 'SUSPENDED') return this.handleSignOut(text);
     if (code === 'SIGNED_OUT') {
       this.#store.update({ signInToken: '', signedInAt: this.#environment.now() });

@@ -119,6 +119,9 @@ export const SIGN_IN_ENDED = 'Your sign-in has ended. Sign in again to continue 
 export const NO_PASSWORDS =
   'This address is not encrypted, so it takes no password. To sign in, open the chat’s address with https://.';
 
+export const PASSWORD_IN_CHANNELS =
+  'The field “Channels” contained your password, and was cleared because channel names are public. Enter a channel, or leave it empty.';
+
 export const PAGE_REFUSED =
   'The server does not accept the address of this page. Its administrator has to let the proxy keep the header Host, or add the address to allowedOrigins.';
 

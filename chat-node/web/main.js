@@ -4,7 +4,7 @@
 import { AccountDialog } from './accounts/account-dialog.js';
 import { ArchiveView } from './channels/archive-view.js';
 import { BrowseDialog } from './channels/browse-dialog.js';
-import { readChannelNames } from './channels/channel-names.js';
+import { containsPassword, readChannelNames } from './channels/channel-names.js';
 import { ChannelView } from './channels/channel-view.js';
 import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
@@ -14,7 +14,7 @@ import { icon } from './dom.js';
 import { attemptTimeoutMs } from './liveness/latency.js';
 import { openEarly } from './early-socket.js';
 import { EntryDialogs } from './channels/entry-dialogs.js';
-import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
+import { NO_PASSWORDS, PAGE_REFUSED, PASSWORD_IN_CHANNELS } from './error-texts.js';
 import { fold } from './irc.js';
 import { InviteDialog } from './people/invite-dialog.js';
 import { Keyboard } from './keyboard.js';
@@ -237,7 +237,7 @@ function showChat() {
   byId('enter-button').disabled = false;
   // The next person at this browser finds the form again.
   byId('password').value = '';
-  areChannelsSuggested = true;
+  byId('channels').value = '';
   drawers.updateLayout();
   if (!drawers.narrow) composer.focus();
 }
@@ -247,6 +247,7 @@ function showLogin({ field, text, account }) {
   drawers.close();
   dialogs.closeAll();
   clearIfForgotten();
+  const isOpening = byId('door').hidden;
   byId('room').hidden = true;
   byId('door').hidden = false;
   byId('enter-button').disabled = false;
@@ -257,12 +258,11 @@ function showLogin({ field, text, account }) {
   const saved = preferences();
   if (account) byId('nick').value = account;
   if (byId('nick').value === '') byId('nick').value = store.record.account || store.record.nick || saved.nick;
-  if (byId('channels').value === '') {
-    byId('channels').value = channelsOfAddress().join(', ') || saved.channels || proposedChannels;
+  if (isOpening && byId('channels').value === '') {
+    byId('channels').value = channelsOfAddress().join(', ') || proposedChannels;
     areChannelsSuggested = channelsOfAddress().length === 0;
   }
-  if (field === 'password') byId('more').open = true;
-  for (const id of ['nick', 'password']) byId(id).toggleAttribute('aria-invalid', id === field);
+  for (const id of ['nick', 'password', 'channels']) byId(id).toggleAttribute('aria-invalid', id === field);
   byId(field === '' ? 'nick' : field).focus();
 }
 
@@ -281,21 +281,20 @@ function prepareLogin({ channels, identityProvider, accountRequired, registratio
   if (accountRequired) {
     byId('door-lead').textContent = 'Sign in to continue.';
     byId('nick-hint').textContent = 'The name of your account';
+    byId('password-hint').textContent = 'If you have forgotten it, ask an administrator for a new one.';
+  }
+  if (identityProvider) {
+    byId('password-hint').textContent = `Only if you have a password for this chat. Do not enter your password for ${identityProvider}.`;
   }
   if (channels.length > 0) proposedChannels = channels.slice(0, MAX_PROPOSED_CHANNELS).join(', ');
   chat.takesPasswords = IS_ENCRYPTED || !hasTls;
   if (!chat.takesPasswords) {
     for (const element of [byId('password'), ...byId('password').labels]) element.hidden = true;
     byId('password-hint').textContent = NO_PASSWORDS;
-    byId('more').open = accountRequired;
     return;
   }
   byId('provider-button').hidden = !identityProvider;
   byId('door-register').hidden = Boolean(accountRequired || registrationClosed);
-  if (accountRequired && !identityProvider) {
-    byId('more').open = true;
-    byId('more').querySelector('summary').hidden = true;
-  }
   for (const id of ['provider-button', 'account-provider']) byId(id).textContent = `Sign in with ${identityProvider}`;
   if (identityProvider && accountRequired) {
     // What most people need comes first.
@@ -306,7 +305,7 @@ function prepareLogin({ channels, identityProvider, accountRequired, registratio
 }
 
 function preferences() {
-  const empty = { nick: '', channels: '' };
+  const empty = { nick: '' };
   try {
     return { ...empty, ...JSON.parse(findStorage('localStorage')?.getItem(PREFERENCES) ?? '{}') };
   } catch {
@@ -327,15 +326,14 @@ byId('channels').addEventListener('input', () => (areChannelsSuggested = false))
 byId('enter').addEventListener('submit', (event) => {
   event.preventDefault();
   const nick = byId('nick').value.trim();
-  const channels = readChannelNames(byId('channels').value);
   if (nick === '') {
     showLogin({ field: 'nick', text: 'Choose a nick first.' });
     return;
   }
   try {
-    findStorage('localStorage')?.setItem(PREFERENCES, JSON.stringify({ nick, channels: channels.join(', ') }));
+    findStorage('localStorage')?.setItem(PREFERENCES, JSON.stringify({ nick }));
   } catch {
-    // The values are only suggestions for the next visit.
+    // The nick is only a suggestion for the next visit.
   }
   const password = chat.takesPasswords ? byId('password').value : '';
   if (password === '' && fold(nick) === fold(guestOfOtherTab) && store.rememberedNick === guestOfOtherTab) {
@@ -357,6 +355,11 @@ function continueSession() {
 
 /** Joins the channels of the login form. */
 function startSession(identity) {
+  if (containsPassword(byId('channels').value, identity.password)) {
+    byId('channels').value = '';
+    showLogin({ field: 'channels', text: PASSWORD_IN_CHANNELS });
+    return;
+  }
   byId('door-error').hidden = true;
   byId('enter-button').disabled = true;
   byId('enter-button').textContent = 'Joining…';

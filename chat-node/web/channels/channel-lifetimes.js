@@ -33,8 +33,15 @@ export class ChannelLifetimes {
    */
   noteRequested(names) {
     const { buffers } = this.#session.state();
-    // A failed sign-in leaves the buffers of its channels behind.
-    this.#firstJoins = new Set(names.map(keyOf).filter((key) => !buffers.has(key) || this.#firstJoins.has(key)));
+    this.#firstJoins = new Set(names.map(keyOf).filter((key) => !buffers.has(key)));
+  }
+
+  /** Closes the channels of a sign-in that did not succeed, so that a later sign-in does not create them. */
+  withdrawRequested() {
+    const { state, dispatch } = this.#session;
+    const keys = [...this.#firstJoins].filter((key) => !state().buffers.get(key)?.joined);
+    this.#firstJoins.clear();
+    for (const key of keys) dispatch({ type: 'closed', key });
   }
 
   /** @param {string} key A channel that was joined, or that the server refused to create. */

@@ -42,7 +42,6 @@ export async function signIn(world, nick, { channels, address = world.node.addre
   await person.visit(address);
   await person.page.write('#nick', nick);
   if (channels) await person.page.write('#channels', channels);
-  if (!(await person.page.ask(() => document.getElementById('more').open))) await person.page.click('#more summary');
   await submitPassword(person, PASSWORD);
   return person;
 }

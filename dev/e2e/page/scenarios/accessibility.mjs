@@ -19,8 +19,7 @@ async function onDesk(world) {
   const anna = await world.person('anna');
   const { page } = anna;
   await anna.visit(world.node.address);
-  await page.click('#more summary');
-  await holds(page, 'the login form', 'Nick', 'Channels', 'Sign in', 'Password', 'Join');
+  await holds(page, 'the login form', 'Nick', 'Password', 'Channels', 'Join');
   await anna.fillDoor(CHANNEL);
   await anna.online();
   await anna.isIn(CHANNEL);

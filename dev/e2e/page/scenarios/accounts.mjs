@@ -37,7 +37,7 @@ export async function play(world) {
   await world.picture(other, 'other-device');
 }
 
-/** Waits for an error at the field for the password, which is shown then. */
+/** Waits for an error at the field for the password, which has the focus then. */
 function doorSays(person, text) {
   return person.page.until(
     `the login form asks for the password: “${text}”`,
@@ -48,7 +48,7 @@ function doorSays(person, text) {
         !error.hidden &&
         error.textContent.includes(wanted) &&
         field.hasAttribute('aria-invalid') &&
-        document.getElementById('more').open
+        document.activeElement === field
       );
     },
     text,

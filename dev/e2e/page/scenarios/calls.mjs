@@ -23,7 +23,6 @@ export async function play(world) {
   await ada.page.runOnLoad(stubNotifications);
   await ada.page.call('Emulation.setUserAgentOverride', { userAgent: FIREFOX_FOR_ANDROID });
   await ada.visit(world.node.address);
-  await ada.page.click('#more summary');
   await ada.page.write('#password', PASSWORD);
   await ada.fillDoor(`#noise,${CHANNEL}`);
   await ada.isIn('#noise');

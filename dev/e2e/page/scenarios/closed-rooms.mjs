@@ -2,7 +2,7 @@
 
 import { PASSWORD, submitPassword, waitForManagedAccount, writeManagedAccounts } from '../account.mjs';
 import { declareHook, postToHook } from '../hook.mjs';
-import { copyLink, reads, useTool, withoutRateLimit } from '../messages.mjs';
+import { copyLink, isInView, reads, useTool, withoutRateLimit } from '../messages.mjs';
 import { clickNotification, hasNotifications, recordNotifications } from '../notifications.mjs';
 import { review } from '../review.mjs';
 
@@ -59,12 +59,11 @@ export const withGuests = {
   },
 };
 
-/** Signs in without expanding anything: the password field must be visible from the start. */
 async function signIn(world, nick, address = world.node.address) {
   const person = await world.person(nick);
   await recordNotifications(world, person);
   await person.visit(address);
-  await reads(person, '#more[open] label', 'Password');
+  await isInView(person, '#password');
   await review(world, person, 'login');
   await person.page.write('#nick', nick);
   await submitPassword(person, PASSWORD);

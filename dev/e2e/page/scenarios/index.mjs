@@ -47,6 +47,7 @@ import * as renamedAccount from './renamed-account.mjs';
 import { killed, stopped } from './restart.mjs';
 import * as rollout from './rollout.mjs';
 import * as search from './search.mjs';
+import * as signInForm from './sign-in-form.mjs';
 import * as silence from './silence.mjs';
 import * as suspension from './suspension.mjs';
 import * as talk from './talk.mjs';
@@ -70,6 +71,7 @@ export const scenarios = [
   refusals,
   accounts,
   accountForms,
+  signInForm,
   renamedAccount,
   displayNames,
   people,

@@ -52,7 +52,6 @@ export const desktop = {
     await review(world, ada, 'temporary');
 
     await page.click('#leave');
-    await page.click('#more summary');
     await submitPassword(ada, PASSWORD);
     await ada.openConversation('#inc-42');
     await ada.sees('the database is down');

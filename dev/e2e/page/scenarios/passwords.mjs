@@ -50,7 +50,6 @@ export const withoutTls = {
     await world.node.start({ listeners: { webs: { address: await reserve(), certificateFile, keyFile } } });
     const anna = await world.person('anna');
     await anna.visit(world.node.address);
-    await anna.page.click('#more summary');
     assert.ok(await anna.page.ask(() => document.getElementById('password').offsetParent === null));
     await world.picture(anna, 'form');
     await anna.join(world.node.address, CHANNEL);

@@ -123,7 +123,6 @@ async function useNewPhone(world) {
   const { page } = phone;
   await phone.visit(world.node.address);
   await page.write('#nick', 'ada');
-  await page.click('#more summary');
   await submitPassword(phone, PASSWORD);
   await reads(phone, '.tab-name[data-key="zm"] .tab-label', 'Zoë Müller zm');
   await hasBadge(phone, 'zm');

@@ -29,7 +29,6 @@ async function writes(person, text, witness) {
 async function signIn(world, nick, { stays = true } = {}) {
   const person = await world.person(nick);
   await person.visit(world.node.address);
-  await person.page.click('#more summary');
   await person.page.write('#password', PASSWORD);
   if (!stays) await person.page.click('#stay');
   await person.fillDoor(CHANNEL);

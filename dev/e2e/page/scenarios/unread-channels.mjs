@@ -72,7 +72,6 @@ async function signInTo(world, display) {
   await person.visit(world.node.address);
   await person.page.write('#nick', 'ada');
   await person.page.write('#channels', OPEN);
-  await person.page.click('#more summary');
   await submitPassword(person, PASSWORD);
   return person;
 }

@@ -29,6 +29,7 @@ import { MULTILINE, readLimits } from './messages/multiline.js';
 import { ownMessageId } from './outbox.js';
 import { PeopleResolver } from './people/resolver.js';
 import { PreferenceKeeper } from './settings/preferences.js';
+import { PrivacyGuard } from './channels/privacy-guard.js';
 import { PrivateChannels } from './channels/private-channels.js';
 import { ProfileLoader } from './accounts/profile-loader.js';
 import { MANAGED_PASSWORD_HINT, hasManagedAccount } from './accounts/profiles.js';
@@ -57,6 +58,7 @@ const WHO_FIELDS = '%chnfa';
 const UNORDERED_TAG = 'chatroom.dev/unordered';
 /** Results of a query that also have to be applied to the state. */
 const IDENTITY_CHANGES = new Set(['NICK', 'SETNAME', '900']);
+const COMMANDS_WITH_TEXT = new Set(['PRIVMSG', 'NOTICE', 'TOPIC']);
 
 /**
  * The masks that ban a member: its account, which covers its other nicks, and its address, unless that is unknown or others
@@ -76,6 +78,7 @@ export class ChatClient {
   #store;
   #connection;
   #sender;
+  #privacy;
   #profiles;
   #reads;
   #replies;
@@ -119,6 +122,9 @@ export class ChatClient {
       request: (message, key, context) =>
         this.#connection.request(context ? this.#withLabel(message, context) : message, key),
       collect: (message, key, last, onResponse) => session.request(message, key, { lines: [], last, onResponse }),
+      exchange: (message, last, onResponse) => {
+        if (!this.#connection.send(this.#withLabel(message, { lines: [], last, onResponse }))) onResponse(null);
+      },
       ask: (message, answer) => this.#ask(message, answer),
       askAsync: (message) => new Promise((resolve) => this.#ask(message, (refusal, batch) => resolve({ refusal, batch }))),
       query: (message, results) => this.#query(message, results),
@@ -132,7 +138,8 @@ export class ChatClient {
     };
     this.session = session;
     const redactions = new Redactions(session);
-    this.#sender = new Sender(session, redactions);
+    this.#privacy = new PrivacyGuard(session);
+    this.#sender = new Sender(session, redactions, this.#privacy);
     this.reuploads = this.#sender.reuploads;
     this.#reads = new ReadSync(session);
     this.#replies = new ReplyLookup(session);
@@ -323,6 +330,11 @@ export class ChatClient {
     return this.lifetimes.joinLines(wanted, keep).every((line) => this.#sendCommand(line, this.state.active));
   }
 
+  acceptInvitation(channel, invitedAt) {
+    if (this.state.buffers.get(keyOf(channel))?.joined) return this.select(keyOf(channel));
+    this.#sendCommand(this.lifetimes.joinLines([channel], false)[0], this.state.active, { invitedAt });
+  }
+
   /** Closes a conversation, and leaves it if it is a channel. */
   close(key, reason = '') {
     const buffer = this.state.buffers.get(key);
@@ -351,7 +363,7 @@ export class ChatClient {
   }
 
   setTopic(key, topic) {
-    return this.#sendCommand({ command: 'TOPIC', params: [this.state.buffers.get(key).name, topic] }, key);
+    return this.#sendTyped({ command: 'TOPIC', params: [this.state.buffers.get(key).name, topic] }, key);
   }
 
   /** Whether the user may remove people from the open channel, and give them voice. */
@@ -413,7 +425,7 @@ export class ChatClient {
         this.invitations.invite(action.names, action.target).then(({ problems }) => problems.forEach((text) => this.#showError(text)));
         return this.#connection.online;
       case 'send':
-        return this.#sendCommand(action.message, this.state.active);
+        return this.#sendTyped(action.message, this.state.active);
       case 'open':
         this.openDirect(action.target);
         return true;
@@ -489,10 +501,20 @@ export class ChatClient {
     );
   }
 
+  #sendTyped(message, origin) {
+    const hasText = COMMANDS_WITH_TEXT.has(message.command) && message.params.length > 1;
+    if (!hasText || !this.#connection.online) return this.#sendCommand(message, origin);
+    let isAccepted = true;
+    this.#privacy.authorize(message.params[0], (objection) => {
+      isAccepted = objection === '' ? this.#sendCommand(message, origin) : this.#showError(`Nothing was sent. ${objection}`);
+    });
+    return isAccepted;
+  }
+
   /** Sends a command that the user entered in the conversation `origin`, or shows an error. */
-  #sendCommand(message, origin) {
+  #sendCommand(message, origin, details = {}) {
     const isOnDemandKick = message.command === 'KICK' && this.state.buffers.get(keyOf(message.params[0] ?? ''))?.onDemand;
-    const context = isOnDemandKick ? { origin, kick: message.params } : { origin };
+    const context = isOnDemandKick ? { origin, kick: message.params } : { origin, ...details };
     if (this.#connection.send(this.#withLabel(message, context))) return true;
     return this.#showError(
       'You are not connected, so the command was not sent. Try again later. Messages are sent automatically.',
@@ -781,6 +803,12 @@ export class ChatClient {
     this.#sender.noteLine(message, ownId);
     this.#reads.noteLine(message);
     this.#topics.noteLine(message, self);
+    if (message.command === 'JOIN' && self) {
+      const key = keyOf(message.params[0]);
+      const isRejoin = !label && this.#channels.isUnanswered(key) && !this.lifetimes.isRequested(key);
+      this.#privacy.noteJoined(key, { isRejoin, invitedAt: request.invitedAt });
+    }
+    if (message.command === 'CHANNELINFO') this.#privacy.noteChannelInfo(message);
     if (endsNames && before?.joined && !this.state.buffers.get(keyOf(before.name))?.joined) this.#lostChannels.explain(before);
     // Opens a channel that the user joined here. One that was joined again automatically, or on another
     // device, is opened only if no other conversation is open.

@@ -76,7 +76,7 @@ export function newBuffer(name, kind) {
 
 /** The fields of a conversation whose members are unknown. */
 export function noMembers() {
-  return { members: new SortedMap(), incoming: null, needsMembers: true, onDemand: null, absent: new SortedMap() };
+  return { members: new SortedMap(), incoming: null, needsMembers: true, onDemand: null, absent: new SortedMap(), verifiedCreation: 0 };
 }
 
 export function keyOf(name) {

@@ -6,6 +6,7 @@ import { newMember, readName, statusPrefix, sortMembers, withRank } from './memb
 import { reduceAbsent, reduceChannelInfo, withDeparture } from './channels/channel-info.js';
 import { withChannelKey } from './channels/channel-keys.js';
 import { changedModeFields, modeFields } from './channels/channel-modes.js';
+import { reduceCreationTime, withModesChanged } from './channels/known-access.js';
 import { listedMembers, memberCount, reduceMemberCount } from './channels/on-demand-members.js';
 import { accountOf, directName, renameDirect } from './accounts/direct-names.js';
 import { reduceProfile, withSenderProfile } from './accounts/profiles.js';
@@ -24,7 +25,6 @@ const GREETING = /^(00[1-4]|25\d|26[56]|372)$/;
 const IGNORED = new Set([
   '315',
   '321',
-  '329',
   '375',
   '376',
   '422',
@@ -101,7 +101,7 @@ const REDUCERS = {
       joined: buffer.joined || self,
       pendingJoin: buffer.pendingJoin && !self,
       countsFrom: buffer.countsFrom ?? (self ? context.time - 1 : null),
-      ...(self && { ...noMembers(), archive: undefined, joinedAt: context.time }),
+      ...(self && { ...noMembers(), ...modeFields(''), archive: undefined, hasVanished: false, joinedAt: context.time }),
     }));
     next = withBuffer(next, key, (buffer) =>
       buffer.onDemand ? buffer : { ...buffer, members: buffer.members.with(fold(from.nick), member) },
@@ -205,11 +205,12 @@ const REDUCERS = {
     const key = keyOf(target);
     const secret = changes.findLast(({ mode }) => mode === 'k');
     const keyed = secret ? withChannelKey(state, target, secret.add ? secret.param : '') : state;
-    const next = withBuffer(keyed, key, (buffer) => ({
+    const changed = withBuffer(keyed, key, (buffer) => ({
       ...buffer,
       ...changedModeFields(changes),
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
+    const next = withModesChanged(changed, key, { isOwn: context.self });
     if (context.silent) return next;
     const text = `${from.nick} ${explainModes(changes)}`;
     return addItem(next, key, { key: eventKey(message), kind: 'event', text, time });
@@ -261,6 +262,7 @@ const REDUCERS = {
     const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, ...modeFields(modes[0] ?? '') }));
     return context.silent ? next : addText(next, context, `Modes of ${name}: ${modes.join(' ')}`);
   },
+  329: reduceCreationTime,
   331: (state, { params: [, name] }) =>
     withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, topic: '', topicBy: '' })),
   332: (state, { params: [, name, topic] }) => withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, topic })),

@@ -17,6 +17,7 @@ import { EntryDialogs } from './channels/entry-dialogs.js';
 import { NO_PASSWORDS, PAGE_REFUSED, PASSWORD_IN_CHANNELS } from './error-texts.js';
 import { fold } from './irc.js';
 import { InviteDialog } from './people/invite-dialog.js';
+import { isCertainlyPublic } from './channels/known-access.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
 import { LevelDialog } from './settings/level-dialog.js';
@@ -29,6 +30,7 @@ import { nickColours } from './message-view/nick-colours.js';
 import { Notifications } from './notifications/notifications.js';
 import { PeopleView } from './channels/people-view.js';
 import { PersonPicker } from './people/person-picker.js';
+import { PrivacyBanner } from './channels/privacy-banner.js';
 import { ReloadOffer } from './updates/reload-offer.js';
 import { SearchDialog } from './search/search-dialog.js';
 import { SettingsDialog } from './settings/settings-dialog.js';
@@ -160,6 +162,7 @@ const account = new AccountDialog(chat, (nick, password) => {
   startSession({ nick, password, createsAccount: true });
 });
 const channelView = new ChannelView(chat, () => account.open('login'));
+const privacyBanner = new PrivacyBanner(chat);
 const archiveView = new ArchiveView(chat, () => drawers.close());
 const browse = new BrowseDialog(chat, () => drawers.close());
 const actions = {
@@ -171,6 +174,7 @@ const actions = {
   discard: (id) => chat.discard(id),
   fillGap: (gap) => chat.history.fillGap(chat.state.active, gap),
   join: (channel) => navigate(() => chat.join([channel])),
+  acceptInvitation: (channel, invitedAt) => navigate(() => chat.acceptInvitation(channel, invitedAt)),
   askKey: (channel) => entry.openKey(channel),
   jumpTo: (msgid) => chat.history.jumpTo(msgid),
   toggleReaction: (key, text) => menu.find(key) && chat.messages.toggleReaction(menu.find(key), text),
@@ -202,7 +206,7 @@ function scheduleRender() {
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
     nickColours.selectConversation(state.active);
-    for (const part of [view, people, channelView, browse, composer, archiveView, log, logPointers, tools, menu]) part.render(state);
+    for (const part of [view, people, channelView, privacyBanner, browse, composer, archiveView, log, logPointers, tools, menu]) part.render(state);
     for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
     renderPausedUntil = performance.now() + (performance.now() - startedAt) * RENDER_PAUSE_FACTOR;
   };
@@ -375,7 +379,8 @@ byId('provider-button').addEventListener('click', async () => {
 });
 
 byId('account-provider').addEventListener('click', async () => {
-  const { channels, staysAs } = store.record;
+  const { staysAs } = store.record;
+  const channels = store.record.channels.filter((name) => isCertainlyPublic(chat.state, fold(name)));
   const form = { channels: channels.join(', '), suggested: false, stays: staysAs !== '' };
   account.showError((await signIn.begin(findStorage('sessionStorage'), form)) ?? '');
 });

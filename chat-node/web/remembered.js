@@ -1,6 +1,7 @@
 // Saves and restores the state that survives a reload or a new session, except for the list of conversations.
 // Pure functions.
 
+import { storedAccess } from './channels/known-access.js';
 import { keyOf } from './conversations.js';
 import { atHeldMarker, holdMarker } from './unread/held-marker.js';
 import { readTime, recount } from './unread/unread.js';
@@ -14,7 +15,8 @@ const MAX_INVITATIONS_PER_CONVERSATION = 10;
  * objects, because `__proto__` is a valid nick.
  * @param {State} state
  */
-export function remembered({ account, away, isOperator, multiline, preferences, buffers, active, channelKeys }) {
+export function remembered(state) {
+  const { account, away, isOperator, multiline, preferences, buffers, active, channelKeys } = state;
   const open = buffers.get(active);
   const conversations = [...buffers].filter(([, buffer]) => buffer.kind !== 'server');
   // Invitations without a msgid must be stored here: history contains only those sent while the user was
@@ -37,6 +39,7 @@ export function remembered({ account, away, isOperator, multiline, preferences, 
     invitations: directs.map(([key, buffer]) => /** @type {const} */ ([key, invitationsIn(buffer)])),
     channelInfo: conversations.flatMap(([key, { info }]) => (info ? [/** @type {const} */ ([key, info])] : [])),
     channelKeys: [...channelKeys].filter(([key]) => buffers.has(key)),
+    knownAccess: storedAccess(state),
   };
 }
 
@@ -67,5 +70,6 @@ export function withRemembered(state, { account = '', isOperator = false, multil
     preferences: record.preferences ?? state.preferences,
     buffers: new Map(buffers),
     channelKeys: new Map(record.channelKeys),
+    knownAccess: new Map(record.knownAccess),
   };
 }

@@ -92,7 +92,7 @@ const BUILDERS = {
       item.channel
         ? h(
             'button',
-            { type: 'button', class: 'small', onclick: () => actions.join(item.channel) },
+            { type: 'button', class: 'small', onclick: () => actions.acceptInvitation(item.channel, item.time) },
             `Join ${item.channel}`,
           )
         : null,

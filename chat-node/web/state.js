@@ -6,6 +6,7 @@ import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, noMembers, w
 import { withListedChannels, withoutPendingJoin } from './channels/account-channels.js';
 import { isUnlistedArchive, withArchive, withoutIdleArchives } from './channels/archive-state.js';
 import { withChannelKey } from './channels/channel-keys.js';
+import { withAccessAccepted, withChannelReplaced, withoutVerifications } from './channels/known-access.js';
 import { withMembersOutdated, withMembersResponse } from './channels/on-demand-members.js';
 import { renameDirect } from './accounts/direct-names.js';
 import { SortedMap } from './sorted-map.js';
@@ -42,6 +43,7 @@ export function initialState() {
     whois: new Map(),
     pendingRequests: new Set(),
     channelKeys: new Map(),
+    knownAccess: new Map(),
     preferences: noPreferences(),
     profiles: new SortedMap(),
     excerpt: null,
@@ -80,13 +82,19 @@ function applyEvent(state, event) {
       return select(withArchive(state, event), keyOf(event.name));
     case 'channelsLost':
       return withoutChannels(state, event);
+    case 'channelReplaced':
+      return withChannelReplaced(state, event.key);
+    case 'channelVanished':
+      return withBuffer(state, event.key, (buffer) => ({ ...buffer, hasVanished: true }));
+    case 'accessAccepted':
+      return withAccessAccepted(state, event.key);
     case 'restored':
       return restore(state, event);
     case 'identity':
       return { ...state, nick: event.nick, ...event.offer };
     case 'resumed':
       // The server confirms after the replay which channels are still on demand.
-      return withMembersOutdated(state, ({ onDemand }) => onDemand !== null);
+      return withMembersOutdated(withoutVerifications(state), ({ onDemand }) => onDemand !== null);
     case 'membersLoaded':
       return withMembersResponse(state, event);
     case 'sessionLost':

@@ -112,6 +112,16 @@ export interface ChannelInfo {
   created: string;
 }
 
+/** Who can enter a channel. A `closed` channel needs an invitation or a key, and a `secret` one is only unlisted. */
+export type Access = 'public' | 'secret' | 'closed' | 'unknown';
+
+/** A channel as the user last saw it. */
+export interface KnownAccess {
+  access: Access;
+  /** The channel's creation time in Unix seconds, or 0 if it is unknown. */
+  createdSeconds: number;
+}
+
 /** An archived channel as the server lists it. */
 export interface ArchivedChannel {
   name: string;
@@ -192,6 +202,11 @@ export interface Buffer {
   isInviteOnly?: boolean;
   /** Whether the channel, its topic and its members are hidden from non-members. */
   isSecret?: boolean;
+  hasKey?: boolean;
+  /** The creation time in Unix seconds, if the server has reported the modes since the user joined or reconnected. Else 0. */
+  verifiedCreation?: number;
+  /** Whether the page has found that the channel no longer exists. */
+  hasVanished?: boolean;
   /** The server's time of the user's latest JOIN that this page has received. */
   joinedAt?: number;
   away: string;
@@ -278,6 +293,7 @@ export interface State {
   /** Whether the log shows older messages instead of the latest ones. */
   isScrolledBack: boolean;
   channelKeys: Map<string, string>;
+  knownAccess: Map<string, KnownAccess>;
   preferences: Preferences;
   /** By account name in lower case. */
   profiles: SortedMap<Profile>;
@@ -326,6 +342,8 @@ export interface Session {
    * lines, or with null after an error or a disconnect. The lines are not applied to the state.
    */
   collect(message: Message, key: string, last: string, onResponse: (lines: Line[] | null) => void): void;
+  /** Like `collect`, but the request is sent in order with the user's own lines. */
+  exchange(message: Message, last: string, onResponse: (lines: Line[] | null) => void): void;
   /** Sends a request. Calls `answer` once: with the response's first line or batch, or with an error on disconnect. */
   ask(message: Message, answer: Answer): void;
   /** Like `ask`, but returns a promise. */

@@ -4,6 +4,7 @@
 import { addItem, keyOf, withBuffer } from '../conversations.js';
 import { fold } from '../irc.js';
 import { SortedMap } from '../sorted-map.js';
+import { wasPrivate, withChannelReplaced } from './known-access.js';
 
 /** @import { Buffer, ChannelInfo, State } from '../types.js' */
 
@@ -32,10 +33,11 @@ export function reduceChannelInfo(state, { params: [name = '', lifetime, maxAge,
   const info = { lifetime, maxAgeSeconds: Number(maxAge), maxMessages: Number(maxMessages), created };
   const next = withBuffer(state, key, (/** @type {Buffer} */ buffer) => ({ ...buffer, info, incomingAbsent: [] }));
   if (!previous || previous.created === created) return next;
+  // `PrivacyGuard` and `PrivacyBanner` explain what has happened to a private channel.
+  if (wasPrivate(state, key)) return next;
   const cause = previous.lifetime === 'temporary' ? 'was temporary, and was deleted' : 'was deleted';
   const text = `This is a new channel. The earlier ${name} ${cause} with its messages while you were away.`;
-  const warning = state.buffers.get(key)?.isInviteOnly ? ' The new channel may be public. Check its settings before you write.' : '';
-  return addItem(next, key, { kind: 'error', text: text + warning, time });
+  return addItem(withChannelReplaced(next, key), key, { kind: 'error', text, time });
 }
 
 /**

@@ -3,6 +3,7 @@
 import { keyOf } from '../conversations.js';
 import { explainError, NOT_ANSWERED } from '../error-texts.js';
 import { joinLines } from './channel-keys.js';
+import { wasPrivate } from './known-access.js';
 
 /** @import { Message, Session, State } from '../types.js' */
 
@@ -32,8 +33,13 @@ export class ChannelLifetimes {
    * @param {string[]} names
    */
   noteRequested(names) {
-    const { buffers } = this.#session.state();
-    this.#firstJoins = new Set(names.map(keyOf).filter((key) => !buffers.has(key)));
+    const state = this.#session.state();
+    this.#firstJoins = new Set(names.map(keyOf).filter((key) => !state.buffers.has(key) && !wasPrivate(state, key)));
+  }
+
+  /** @param {string} key */
+  isRequested(key) {
+    return this.#firstJoins.has(key);
   }
 
   /** Closes the channels of a sign-in that did not succeed, so that a later sign-in does not create them. */

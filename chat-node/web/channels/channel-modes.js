@@ -1,4 +1,4 @@
-// The channel modes without a parameter that the page shows, and their fields in a conversation. Pure functions.
+// The channel modes that the page tracks, and their fields in a conversation. Pure functions.
 
 import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE } from './channel-info.js';
 import { AUDITORIUM_MODE } from './on-demand-members.js';
@@ -12,6 +12,7 @@ export const PRIVATE_MODES = 'is';
 const FIELDS = {
   i: 'isInviteOnly',
   s: 'isSecret',
+  k: 'hasKey',
   [RESTRICT_BROADCASTS_MODE]: 'restrictsBroadcasts',
   [RESTRICT_TOPIC_MODE]: 'restrictsTopic',
   [AUDITORIUM_MODE]: 'isAuditorium',

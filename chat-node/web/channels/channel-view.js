@@ -5,6 +5,7 @@ import { setText } from '../dom.js';
 import { byId, dialogById, fieldById, setError } from '../elements.js';
 import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, describeRetention, formatDuration, offlineMembers } from './channel-info.js';
 import { PRIVATE_MODES, hasModes } from './channel-modes.js';
+import { describeExposure } from './known-access.js';
 import { AUDITORIUM_MODE } from './on-demand-members.js';
 
 /** @import { ChatClient } from '../chat-client.js' */
@@ -72,7 +73,7 @@ export class ChannelView {
     const isTemporary = info?.lifetime === 'temporary';
     byId('temporary').hidden = !isTemporary || this.#dismissed.has(buffer.id);
     byId('open-channel').hidden = !info;
-    byId('private-mark').hidden = !buffer.joined || !hasModes(buffer, PRIVATE_MODES);
+    byId('private-mark').hidden = !buffer.joined || !hasModes(buffer, PRIVATE_MODES) || describeExposure(state, state.active) !== '';
     if (!info) return this.#dialog.close();
 
     const { title, text } = LIFETIMES[info.lifetime] ?? { title: 'Channel', text: '' };

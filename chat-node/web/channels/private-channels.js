@@ -57,6 +57,7 @@ export class PrivateChannels {
     const failure = (await this.#ask('MODE', name, `+${PRIVATE_MODES}`)) ?? (await this.#removeOthers(name));
     if (failure) return describeInterruption(name, failure);
     request({ command: 'MODE', params: [name, `-${RESTRICT_TOPIC_MODE}`] }, keyOf(name), { silent: true });
+    dispatch({ type: 'accessAccepted', key: keyOf(name) });
     dispatch({ type: 'selected', key: keyOf(name) });
     return '';
   }

@@ -8,6 +8,7 @@ import { isReaction } from './message-items.js';
 import { MULTILINE, asMultiline, planMessages } from './multiline.js';
 
 /** @import { Line, OutboxEntry, Outgoing, Refusal, Session } from '../types.js' */
+/** @import { PrivacyGuard } from '../channels/privacy-guard.js' */
 /** @import { Redactions } from './redactions.js' */
 
 const OUTBOX_FULL = 'Too many messages are waiting to be sent. Wait for the connection, or discard some.';
@@ -17,6 +18,7 @@ export class Sender {
   reuploads = new Reuploads();
   #session;
   #redactions;
+  #privacy;
   #outbox = new Outbox();
   /** @type {unknown} */
   #retryTimer = null;
@@ -24,10 +26,12 @@ export class Sender {
   /**
    * @param {Session} session
    * @param {Redactions} redactions
+   * @param {PrivacyGuard} privacy
    */
-  constructor(session, redactions) {
+  constructor(session, redactions, privacy) {
     this.#session = session;
     this.#redactions = redactions;
+    this.#privacy = privacy;
     this.restore();
     if (this.entries.length < session.store.record.outbox.length) this.#save();
   }
@@ -199,6 +203,7 @@ export class Sender {
     const { pieces, problem } = planMessages(outgoing, this.#session.state());
     const refusal =
       problem ||
+      this.#privacy.findObjection(outgoing.target) ||
       (outgoing.replaces && pieces.length > 1 && 'A correction must fit into one message. Shorten it.') ||
       (pieces.length > space && OUTBOX_FULL);
     return { pieces, refusal };
@@ -206,6 +211,18 @@ export class Sender {
 
   /** @param {OutboxEntry} entry */
   #sendEntry(entry) {
+    this.#privacy.authorize(entry.target, (objection) => {
+      // While it waited, the entry may have been acknowledged, discarded or sent.
+      if (this.#outbox.get(entry.id) !== entry) return;
+      if (objection === '') this.#transmit(entry);
+      else if (isReaction(entry.kind)) this.discard(entry.id);
+      else this.#showOutcome(this.#outbox.fail(entry.id, objection));
+      this.#save();
+    });
+  }
+
+  /** @param {OutboxEntry} entry */
+  #transmit(entry) {
     const { caps, nick, support } = this.#session.state();
     let line = messageLine(entry, caps);
     if (line.command !== 'TAGMSG' && entry.kind !== 'action') {

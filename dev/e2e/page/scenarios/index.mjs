@@ -54,6 +54,7 @@ import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
 import * as transcript from './transcript.mjs';
 import * as unreadChannels from './unread-channels.mjs';
+import * as vanishedChannels from './vanished-channels.mjs';
 import * as workingDay from './working-day.mjs';
 import * as writing from './writing.mjs';
 
@@ -83,6 +84,10 @@ export const scenarios = [
   archives,
   absence,
   privateChannels,
+  vanishedChannels.guest,
+  vanishedChannels.replaced,
+  vanishedChannels.account,
+  vanishedChannels.invitation,
   suspension,
   colleague,
   tomorrow.guests,

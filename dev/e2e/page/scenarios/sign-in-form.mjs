@@ -14,8 +14,11 @@ const PHONE = { width: 360, height: 700, phone: true, dark: true };
 export async function play(world) {
   await withoutRateLimit(world);
   const eve = await world.guest('eve', '#team');
-  (await registered(world, 'ada', '#team')).send('QUIT');
-  await eve.hears(/^:ada!\S+ QUIT/);
+  // The account has no channels at first, because the server's list would override those of a failed attempt.
+  const ada = await registered(world, 'ada', '#team');
+  ada.send('PART #team');
+  ada.send('QUIT');
+  await ada.hears(/^ERROR/);
 
   await correctChannels(world);
   await tabToPassword(world);

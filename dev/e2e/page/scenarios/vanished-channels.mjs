@@ -140,7 +140,7 @@ async function createPrivateChannel(person) {
   await person.page.press('Enter');
   await isInView(person, '#private-mark');
   await person.say('just between us');
-  await person.allAcknowledged();
+  await person.message('just between us', 'acknowledged', 'Sent and stored');
 }
 
 async function acceptInvitation(person) {

@@ -32,10 +32,11 @@ test('a form that is corrected while the server is unreachable joins only its la
   assert.deepEqual(page.joins(), ['#typo']);
 });
 
-test('an empty field does not join the channels of an attempt in an earlier tab', () => {
+test('an empty field does not join the channels of an attempt before a reload', () => {
   const first = new FakePage();
   submit(first, ['#hunter22']);
-  const second = new FakePage(first.closeTab());
+  const second = new FakePage(first.device);
+  second.store.update(first.store.record);
   second.signIn({ channels: [] });
   assert.deepEqual(second.joins(), []);
 });

@@ -27,8 +27,7 @@ use crate::{
 
 /// How long the same disks must be missing before they count as lost.
 ///
-/// This outlasts a lagging watch cache, a tool that restores PVCs one by one, and the few seconds in which
-/// the chat nodes notice a peer's return.
+/// The value is a chosen margin for a lagging watch cache, and for a tool that restores PVCs one by one.
 const CONFIRMATION_DELAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// The loss of so many disks that a shard has no quorum.
@@ -165,7 +164,8 @@ pub(super) fn recovery_step(view: &StatefulView<'_>) -> Option<Step> {
     // Several members can have equally complete data. A member that has less data rejects the request.
     let node = view.cluster.nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
     let loss = reported_quorum_loss(node, &candidate.cluster)?.clone();
-    (request.abandoned_cluster == candidate.cluster).then(|| Step::UnsafeRecovery {
+    let can_compare_logs = !may_be_behind_unknown_member(node.cluster()?, &view.cluster);
+    (can_compare_logs && request.abandoned_cluster == candidate.cluster).then(|| Step::UnsafeRecovery {
         pod: node.pod.name_any(),
         uid: node.pod.uid().unwrap_or_default(),
         request: request.clone(),
@@ -192,12 +192,12 @@ fn reported_quorum_loss<'a>(node: &ClusterNode<'a>, cluster: &str) -> Option<&'a
 
 /// Returns whether a Raft member has lost its disk.
 ///
-/// A disk is lost if the pod has restarted with an empty volume and a new member ID, or if both the pod and
-/// its volume are gone.
+/// A disk is lost if the pod has restarted with an empty volume and a new member ID, or if no chat node runs under the
+/// member's name and its volume is gone.
 fn has_lost_disk(member: &Member, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
-    let ordinal = cluster_view.ordinal_of(member);
-    match ordinal.and_then(|ordinal| cluster_view.node(ordinal)) {
-        Some(node) => node.has_empty_volume() && node.member_id().is_some_and(|id| id != member.id),
+    let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
+    match node.filter(|node| node.member_id().is_some()) {
+        Some(node) => node.has_empty_volume() && node.member_id() != Some(member.id.as_str()),
         None => !has_volume(&member.name, observed),
     }
 }

@@ -111,7 +111,7 @@ pub(super) fn diverged_reason(view: &StatefulView<'_>, namespace: &str) -> Optio
         let objects: Vec<_> = pods.iter().map(|pod| format!("pvc/{} pod/{pod}", names::pvc(pod))).collect();
         format!("run {}", kubectl_command(namespace, &format!("delete {}", objects.join(" "))))
     } else {
-        "first bring these nodes back".to_owned()
+        "first bring the other nodes back".to_owned()
     };
     Some(ReasonAndMessage::new(
         condition_types::LOG_DIVERGED,
@@ -119,7 +119,7 @@ pub(super) fn diverged_reason(view: &StatefulView<'_>, namespace: &str) -> Optio
             "the log of {} has committed entries that the other nodes lack, probably because disks were rolled back. \
              A diverged node serves no clients, and its volume is kept. To keep the other nodes' data, \
              {keep_other_data}. To keep the diverged data instead, back up the room, delete the PersistentVolumeClaims \
-             and pods of the nodes that have not diverged, and run the command that this condition then shows. Either \
+             and pods of the nodes that have not diverged, and run the command that this condition shows 30 seconds later. Either \
              choice loses the messages that only the other side has",
             pods.join(", "),
         ),

@@ -74,6 +74,20 @@ fn unsafe_recovery_advises_to_restore_unreachable_nodes_first() {
 }
 
 #[test]
+fn a_room_is_recovered_although_the_pods_of_its_lost_disks_cannot_start() {
+    let mut model = started(3);
+    let before = cluster_id(&model);
+    model.cordoned_hosts = model.topology.host_names().collect();
+    model.lose_disk(1);
+    model.lose_disk(2);
+    model.settle();
+    assert!(message(&model, condition_types::STALLED).contains(names::UNSAFE_RECOVERY_ANNOTATION));
+    unsafe_recovery(&mut model, 0, &before);
+    model.settle();
+    assert_ne!(cluster_id(&model), before);
+}
+
+#[test]
 fn unreachable_disks_are_not_lost() {
     let mut model = started(3);
     model.hosts_down = ["host-1".to_owned(), "host-2".to_owned()].into();

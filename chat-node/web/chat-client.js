@@ -805,7 +805,8 @@ export class ChatClient {
     this.#topics.noteLine(message, self);
     if (message.command === 'JOIN' && self) {
       const key = keyOf(message.params[0]);
-      const isRejoin = !label && this.#channels.isUnanswered(key) && !this.lifetimes.isRequested(key);
+      const isNewToUser = this.lifetimes.isRequested(key) && !this.#channels.isListed(key);
+      const isRejoin = !label && this.#channels.isUnanswered(key) && !isNewToUser;
       this.#privacy.noteJoined(key, { isRejoin, invitedAt: request.invitedAt });
     }
     if (message.command === 'CHANNELINFO') this.#privacy.noteChannelInfo(message);

@@ -210,7 +210,8 @@ const REDUCERS = {
       ...changedModeFields(changes),
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
-    const next = withModesChanged(changed, key, { isOwn: context.self });
+    const opens = changes.some(({ mode, add }) => !add && 'isk'.includes(mode));
+    const next = withModesChanged(changed, key, { isOpenedByUser: context.self && opens });
     if (context.silent) return next;
     const text = `${from.nick} ${explainModes(changes)}`;
     return addItem(next, key, { key: eventKey(message), kind: 'event', text, time });

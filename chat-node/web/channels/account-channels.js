@@ -78,6 +78,14 @@ export class AccountChannels {
   }
 
   /**
+   * Returns whether the server has listed the channel as one of the account's.
+   * @param {string} key
+   */
+  isListed(key) {
+    return this.#listed.has(key);
+  }
+
+  /**
    * Records that a JOIN was sent for these channels.
    * @param {string[]} names
    */

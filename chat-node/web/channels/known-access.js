@@ -84,15 +84,15 @@ export function reduceCreationTime(state, { params: [, name = '', seconds] }) {
  * Updates the record after a MODE line. Only the user's own change can lower the expected privacy.
  * @param {State} state
  * @param {string} key
- * @param {{ isOwn: boolean }} change
+ * @param {{ isOpenedByUser: boolean }} change `isOpenedByUser` means that the user has removed one of the modes `i`, `s` and `k`.
  * @returns {State}
  */
-export function withModesChanged(state, key, { isOwn }) {
+export function withModesChanged(state, key, { isOpenedByUser }) {
   const [known, buffer] = [state.knownAccess.get(key), state.buffers.get(key)];
   if (!buffer?.joined) return state;
   const isReplaced = expectsPrivacy(known) && known?.createdSeconds !== creationOf(buffer);
   const isStricter = STRICTNESS[accessOf(buffer)] > STRICTNESS[known?.access ?? 'unknown'];
-  const isOwnChoice = isOwn && Boolean(buffer.verifiedCreation);
+  const isOwnChoice = isOpenedByUser && Boolean(buffer.verifiedCreation);
   return !isReplaced && (isStricter || isOwnChoice) ? withAccessAccepted(state, key) : state;
 }
 

@@ -108,6 +108,23 @@ test('only the user’s own change makes a channel public without a confirmation
   }
 });
 
+test('the user’s own change of another mode does not confirm that a channel is public', () => {
+  const page = inChannel('+is');
+  page.deliver(':eve!e@h MODE #p -is', ':ann!a@h MODE #p +v ben');
+  assert.equal(page.chat.submit('one'), false);
+});
+
+test('a new device that is asked for a channel of the account needs a confirmation if it has recreated the channel', () => {
+  for (const [listed, expected] of [['#p', []], ['#other', ['PRIVMSG #p one']]]) {
+    const page = new FakePage();
+    page.signIn({ channels: ['#p'] }, listed);
+    const channel = { modes: '+nt', created: REPLACEMENT, isCreatedByJoin: true };
+    serve(page, channel);
+    page.chat.submit('/msg #p one');
+    assert.deepEqual(serve(page, channel), expected);
+  }
+});
+
 test('a later tab remembers a private channel that is no longer in the list', () => {
   const page = inChannel('+is');
   page.chat.close('#p');

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use chat_log::disk::permissions;
 use clap::{Args, Parser, Subcommand};
 use contract::{
     process::{self, EXIT_BAD_CONFIGURATION},
@@ -223,6 +224,7 @@ fn parse_any_address(text: &str) -> Result<IpAddr, String> {
 /// Parses the command line, runs the server or the subcommand, and returns the exit code.
 pub fn run() -> ExitCode {
     let Arguments { command, serve } = Arguments::parse();
+    permissions::restrict_umask();
     // Applies to all TLS in this process. Nothing before this line uses TLS, so no provider is
     // installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();

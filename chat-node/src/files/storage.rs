@@ -13,6 +13,7 @@ use chat_backup::storage::{
     s3_client,
     s3_error::{self, Action},
 };
+use chat_log::disk::permissions;
 use chat_state::command::{FileId, FileOwner};
 use contract::backup::S3_SCHEME;
 use futures::{
@@ -78,6 +79,7 @@ impl Storage {
             Location::Directory(directory) => {
                 fs::read_dir(directory)
                     .map_err(|error| failed(&format!("{error}. Create or mount the directory")))?;
+                permissions::restrict_directory(directory);
                 let store = LocalFileSystem::new_with_prefix(directory).map_err(|error| failed(&error))?;
                 (Box::new(store.with_fsync(true)), None, Path::default())
             }

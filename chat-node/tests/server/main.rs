@@ -16,6 +16,7 @@ mod disk;
 mod divergence;
 mod early_disconnects;
 mod fairness;
+mod file_permissions;
 mod files;
 mod floods;
 mod hibernation;

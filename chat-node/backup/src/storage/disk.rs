@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use chat_log::disk::permissions::{create_private_directory, private_mode};
 use jiff::Timestamp;
 
 use super::{BackupStorage, DirEntry, Page, PendingFile, StorageError};
@@ -18,9 +19,8 @@ use crate::name::BackupName;
 const PARTIAL_SUFFIX: &str = ".partial";
 /// Time without a write after which a partial file is assumed to be left over from a killed process.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
-/// Permissions of a backup file. It contains all messages, so it is not world-readable. The group may read
-/// it, because pods with different users share a volume through their group.
-const FILE_MODE: u32 = 0o640;
+/// Permissions of a backup file in a directory that is shared with its group. Elsewhere, only the owner has access.
+const SHARED_FILE_MODE: u32 = 0o640;
 /// Maximum number of file names in a page, which then takes about 5 MiB. A file system lists a directory in no
 /// particular order, so each page takes a pass over the whole directory.
 const PAGE_FILES: usize = 50_000;
@@ -171,7 +171,8 @@ impl PartialFile {
         create_directory_durably(directory).map_err(|error| storage_error("create", directory, &error))?;
         let mut partial = path.clone();
         partial.as_mut_os_string().push(suffix);
-        let created = OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&partial);
+        let mode = private_mode(directory, SHARED_FILE_MODE);
+        let created = OpenOptions::new().write(true).create_new(true).mode(mode).open(&partial);
         let file = created.map_err(|error| storage_error("create", &partial, &error))?;
         Ok(Box::new(Self { file, partial, path }))
     }
@@ -186,7 +187,7 @@ fn create_directory_durably(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(directory)?;
+    create_private_directory(directory)?;
     File::open(parent_directory(directory))?.sync_all()
 }
 

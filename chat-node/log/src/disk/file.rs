@@ -9,7 +9,7 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-use super::{DirectoryLock, Disk, DiskFile, FileInfo, space};
+use super::{DirectoryLock, Disk, DiskFile, FileInfo, permissions, space};
 
 const LOCK_FILE: &str = "lock";
 
@@ -19,14 +19,17 @@ pub struct FileDisk {
 }
 
 impl FileDisk {
-    /// Opens the directory, creating it if it does not exist.
+    /// Opens the directory, creating it if it does not exist, and makes it [private](permissions).
     pub fn open(directory: impl Into<PathBuf>) -> io::Result<Self> {
         let directory = directory.into();
         if !directory.is_dir() {
-            fs::create_dir_all(&directory)?;
+            permissions::create_private_directory(&directory)?;
             if let Some(parent) = directory.parent().filter(|parent| !parent.as_os_str().is_empty()) {
                 File::open(parent)?.sync_all()?;
             }
+        }
+        if !permissions::restrict_directory(&directory) {
+            permissions::restrict_entries(&directory)?;
         }
         Ok(Self { directory })
     }

@@ -7,6 +7,7 @@ use std::io;
 
 pub mod file;
 pub mod memory;
+pub mod permissions;
 mod space;
 
 pub use file::FileDisk;

@@ -139,6 +139,13 @@ pub(crate) fn create_account(node: &Node, name: &str) -> Client {
     client
 }
 
+/// Registers an account, and uploads a file with it.
+pub(crate) fn upload_as_new_account(node: &Node, account: &str) {
+    wait_for_file_service(node);
+    create_account(node, account);
+    upload(node, account, "note", b"note".to_vec());
+}
+
 /// Waits until the node of `client` knows an account. Polling with a password would use up its attempts.
 pub(crate) fn wait_for_account(client: &mut Client, name: &str) {
     wait_until("the account exists", || {

@@ -169,9 +169,8 @@ struct RestoreArguments {
 
 #[derive(Args)]
 struct UnsafeRecoveryArguments {
-    /// Address of the node's admin port (listeners.admin).
-    #[arg(value_name = "HOST:PORT")]
-    node: String,
+    #[command(flatten)]
+    node: unsafe_recovery::NodeArguments,
     /// ID of the member that will continue alone. Without this flag, the command changes nothing and only
     /// shows what would be lost.
     #[arg(long, value_name = "ID", requires = "gives_up")]

@@ -37,9 +37,15 @@ pub struct Listeners {
     /// is reloaded when its files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
-    /// Address for health probes and metrics. It also serves the admin API (`/v1/*`) unless `control` is set.
+    /// Address for health probes and metrics. It also serves the admin API (`/v1/*`) unless `control` is set,
+    /// but accepts changes only over the loopback interface.
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub admin: SocketAddr,
+    /// Whether the `admin` address also accepts changes from other hosts. If so, anyone who can reach that address can
+    /// remove members from the room. Has no effect if `control` is set.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub allow_unauthenticated_admin: bool,
     /// Whether backups can be downloaded from the `admin` address. If so, anyone who can reach that address
     /// can read all messages.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -213,10 +219,15 @@ pub struct PeerListener {
     #[serde(default = "default_peer_address")]
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// Mutual TLS between the nodes. The PEM files are reloaded when they change. If omitted, traffic is
-    /// unencrypted and the node accepts connections from anyone who can reach the port.
+    /// Mutual TLS between the nodes. The PEM files are reloaded when they change. Required unless `address` is a
+    /// loopback address, or `allowUnauthenticated` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<PeerTls>,
+    /// Whether the node also communicates with nodes that do not use TLS. If so, anyone who can reach the port can join
+    /// the room and read all messages. Set it while you add `tls` to a running room.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub allow_unauthenticated: bool,
 }
 
 /// PEM files for mutual TLS between chat nodes, used for both outgoing and incoming connections.
@@ -245,6 +256,7 @@ impl Default for Listeners {
             web: Some(WebListener { address: wildcard_address(ports::WEB), allowed_origins: Vec::new() }),
             webs: None,
             admin: wildcard_address(ports::ADMIN),
+            allow_unauthenticated_admin: false,
             backups_on_admin: false,
             control: None,
             peer: None,

@@ -45,8 +45,8 @@ impl NodeSpec {
             raft.name.clone_from(&self.name);
             raft.domains.host.clone_from(&self.name);
             raft.advertise = self.peer.to_string();
-            let tls = listeners.peer.take().and_then(|peer| peer.tls);
-            listeners.peer = Some(PeerListener { address: self.peer, tls });
+            let plaintext = PeerListener { address: self.peer, tls: None, allow_unauthenticated: false };
+            listeners.peer.get_or_insert(plaintext).address = self.peer;
         }
         config
     }

@@ -3,8 +3,9 @@
 //!
 //! This file routes requests. `metrics.rs` encodes the metrics, `shared_state.rs` handles status, health and
 //! reloads, and `control_api.rs` handles the operator's requests. `damaged_history.rs` lists damaged chunks
-//! for the status, and applies the confirmations that give them up.
+//! for the status, and applies the confirmations that give them up. `access.rs` rejects changes from other hosts.
 
+pub(crate) mod access;
 pub(crate) mod control_api;
 pub(crate) mod damaged_history;
 pub(crate) mod measured_disk;
@@ -14,6 +15,7 @@ pub(crate) mod shared_state;
 
 use std::{
     convert::Infallible,
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -68,6 +70,8 @@ const SIGKILL_EXIT_CODE: i32 = 137;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Routes {
     All,
+    /// All routes, but those that change the room only for clients on this host.
+    LocalChanges,
     /// Only probes and metrics. The control port serves the other routes.
     Probes,
     /// Only the control API under `/v1/`.
@@ -118,7 +122,7 @@ async fn serve_port(
     let mut connections = tokio::task::JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
-        let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await else { continue };
+        let Some((stream, client)) = backoff.handle_accept(listener.accept().await).await else { continue };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             if let Some(closed) = rejected.record(Instant::now()) {
                 let port = if routes == Routes::Control { "control" } else { "admin" };
@@ -133,8 +137,9 @@ async fn serve_port(
         let (config, refusal_sender) =
             (certificate.as_ref().map(|certificate| certificate.server_config()), refusal_sender.clone());
         connections.spawn(async move {
-            let answer =
-                |request: Request<Incoming>| handle_request(request, routes, &shared_state, &registry);
+            let answer = |request: Request<Incoming>| {
+                handle_request(request, client.ip(), routes, &shared_state, &registry)
+            };
             match config {
                 None => http::serve(stream, http::IDLE_TIMEOUT, answer).await,
                 Some(config) => {
@@ -173,10 +178,14 @@ impl RejectedConnections {
 
 async fn handle_request(
     request: Request<Incoming>,
+    client: IpAddr,
     routes: Routes,
     shared_state: &Arc<SharedState>,
     registry: &Registry,
 ) -> Response<Body> {
+    if let Some(forbidden) = access::forbidden_change_response(routes, client, &request) {
+        return forbidden;
+    }
     let path = request.uri().path();
     if path == BACKUP_PATH {
         return backup::route::handle_request(request.method(), request.uri().query(), routes, shared_state)

@@ -154,7 +154,8 @@ pub(super) fn file_header(response: &Response) -> Option<FileHeader> {
     FileHeader::decode(response.headers().get(header::HTTP_HEADER)?.as_bytes())
 }
 
-fn load_tls_config(directory: &Path) -> Result<ClientConfig, BackupError> {
+/// Loads the client certificate and the CA for the control port from `directory`.
+pub(crate) fn load_tls_config(directory: &Path) -> Result<ClientConfig, BackupError> {
     let failed =
         |file: &str, error: &dyn Error| BackupError(format!("{}: {error}", directory.join(file).display()));
     let certificates = |file: &str| {

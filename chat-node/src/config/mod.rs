@@ -211,8 +211,18 @@ fn apply_overrides(config: &mut NodeConfig, overrides: Overrides) {
 
 /// Replaces `0.0.0.0` with `any_address` in every listener address.
 fn replace_any_address(listeners: &mut Listeners, any_address: IpAddr) {
-    let Listeners { irc, ircs, web, webs, admin, backups_on_admin: _, control, peer, trusted_proxies: _ } =
-        listeners;
+    let Listeners {
+        irc,
+        ircs,
+        web,
+        webs,
+        admin,
+        allow_unauthenticated_admin: _,
+        backups_on_admin: _,
+        control,
+        peer,
+        trusted_proxies: _,
+    } = listeners;
     let addresses = [
         irc.as_mut().map(|irc| &mut irc.address),
         ircs.as_mut().map(|ircs| &mut ircs.address),

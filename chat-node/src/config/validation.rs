@@ -159,8 +159,18 @@ fn check_raft(config: &NodeConfig, raft: &RaftLog) -> Result<(), (String, String
     for (n, peer) in raft.peers.iter().enumerate() {
         address(&format!("log.raft.peers[{n}]"), peer)?;
     }
-    ensure(config.listeners.peer.is_some(), "listeners.peer", || {
-        "must be set for a raft log: the other nodes connect to it".to_owned()
+    let Some(peer) = &config.listeners.peer else {
+        let reason = "must be set for a raft log: the other nodes connect to it";
+        return Err(("listeners.peer".to_owned(), reason.to_owned()));
+    };
+    let is_protected = peer.tls.is_some() || peer.address.ip().to_canonical().is_loopback();
+    ensure(is_protected || peer.allow_unauthenticated, "listeners.peer.tls", || {
+        format!(
+            "must be set, or anyone who can reach {} could join the room and read all messages. If the room's other \
+             nodes run without TLS, also set listeners.peer.allowUnauthenticated: true until all nodes have \
+             certificates. If all nodes run on this host, listen on 127.0.0.1 instead",
+            peer.address
+        )
     })
 }
 

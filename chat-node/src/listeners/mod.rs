@@ -69,6 +69,8 @@ pub(crate) struct PeerEndpoint {
     pub(crate) listener: std::net::TcpListener,
     /// The listener's TLS certificate, or `None` if peer connections are not encrypted.
     pub(crate) certificate: Option<Arc<Certificate>>,
+    /// Whether a node that has a certificate also communicates with nodes that do not use TLS.
+    pub(crate) allows_plaintext: bool,
 }
 
 /// The bound address of each listener, as shown in the "ready" log line.
@@ -114,8 +116,18 @@ pub(crate) fn bind(
     listeners: &Listeners,
     certificates: &Certificates,
 ) -> Result<(ClientListeners, AdminListeners, Option<PeerEndpoint>, ListenerAddresses), BindError> {
-    let Listeners { irc, ircs, web, webs, admin, backups_on_admin: _, control, peer, trusted_proxies } =
-        listeners;
+    let Listeners {
+        irc,
+        ircs,
+        web,
+        webs,
+        admin,
+        allow_unauthenticated_admin,
+        backups_on_admin: _,
+        control,
+        peer,
+        trusted_proxies,
+    } = listeners;
     let with_address = |listener: Result<std::net::TcpListener, ListenError>| -> Result<_, BindError> {
         let listener = listener?;
         let address = listener.local_addr()?;
@@ -164,7 +176,7 @@ pub(crate) fn bind(
     addresses.admin = DisplayAddress(Some(address));
     let mut admin_listeners = AdminListeners {
         admin: tokio::net::TcpListener::from_std(listener)?,
-        admin_routes: Routes::All,
+        admin_routes: if *allow_unauthenticated_admin { Routes::All } else { Routes::LocalChanges },
         control: None,
     };
     if let Some(control) = control {
@@ -179,7 +191,11 @@ pub(crate) fn bind(
         Some(peer) => {
             let (listener, address) = open("listeners.peer.address", peer.address)?;
             addresses.peer = DisplayAddress(Some(address));
-            Some(PeerEndpoint { listener, certificate: certificates.peer.clone() })
+            Some(PeerEndpoint {
+                listener,
+                certificate: certificates.peer.clone(),
+                allows_plaintext: peer.allow_unauthenticated,
+            })
         }
     };
     Ok((listeners, admin_listeners, peer, addresses))

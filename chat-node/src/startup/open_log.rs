@@ -283,7 +283,7 @@ pub(crate) async fn raft(
         lag_limit_bytes,
     };
     control.set_split_options(split_options(raft));
-    let PeerEndpoint { listener, certificate } = peer_endpoint;
+    let PeerEndpoint { listener, certificate, allows_plaintext } = peer_endpoint;
     let on_fatal = Arc::new(Mutex::new(Some(on_fatal)));
     let shards = raft.shards;
     open_on_own_thread(move |runtime| {
@@ -298,7 +298,7 @@ pub(crate) async fn raft(
                 listener: Arc::new(
                     TcpListener::from_std(listener).map_err(system_error("the peer listener"))?,
                 ),
-                tls: certificate.map(peer_tls),
+                tls: certificate.map(|certificate| peer_tls(certificate, allows_plaintext)),
                 random: Arc::new(random_number),
                 consistent_cut: Arc::new(move |snapshots, entries| {
                     compute_consistent_cut(snapshots, shards, entries)
@@ -352,12 +352,13 @@ where
     opened.await.unwrap_or_else(|_| Err(NodeError::Failed("opening the log panicked".to_owned())))
 }
 
-fn peer_tls(certificate: Arc<Certificate>) -> Tls {
+fn peer_tls(certificate: Arc<Certificate>, allows_plaintext: bool) -> Tls {
     let server = Arc::clone(&certificate);
     Tls {
         server: Arc::new(move || server.server_config()),
         client: Arc::new(move || certificate.client_config()),
         server_name: PEER_NAME,
+        allows_plaintext,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -17,7 +18,7 @@ use hyper::{
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::{
-    admin::{self, Routes, control_api},
+    admin::{self, Routes, access, control_api},
     certificates::Certificate,
     listeners::{AdminListeners, http, https, listen::AcceptBackoff, rejection_sender::RejectionSender},
 };
@@ -65,18 +66,19 @@ impl StartupAdmin {
     }
 
     async fn serve_admin(&self, listener: &TcpListener, routes: Routes) -> Infallible {
-        serve_concurrently(listener, |stream| {
-            http::serve_one(stream, move |request| self.handle_request(routes, request))
+        serve_concurrently(listener, |stream, client| {
+            http::serve_one(stream, move |request| self.handle_request(routes, client, request))
         })
         .await
     }
 
     async fn serve_control(&self, listener: &TcpListener, certificate: &Certificate) -> Infallible {
         let refusal_sender = &RejectionSender::new();
-        serve_concurrently(listener, |stream| async move {
+        serve_concurrently(listener, |stream, client| async move {
             if let Some(stream) = https::handshake(stream, certificate.server_config(), refusal_sender).await
             {
-                http::serve_one(stream, |request| self.handle_request(Routes::Control, request)).await;
+                http::serve_one(stream, |request| self.handle_request(Routes::Control, client, request))
+                    .await;
             }
         })
         .await
@@ -85,11 +87,15 @@ impl StartupAdmin {
     async fn handle_request(
         &self,
         routes: Routes,
+        client: IpAddr,
         request: Request<Incoming>,
     ) -> hyper::Response<http::Body> {
         let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(wrong_port) = admin::wrong_port_response(routes, request.uri().path()) {
             return wrong_port;
+        }
+        if let Some(forbidden) = access::forbidden_change_response(routes, client, &request) {
+            return forbidden;
         }
         if let Some(cluster) = &self.cluster
             && control_api::is_control_path(request.uri().path())
@@ -158,15 +164,15 @@ impl StartupAdmin {
 /// No tasks are spawned, so dropping the future closes all connections.
 async fn serve_concurrently<F: Future<Output = ()>>(
     listener: &TcpListener,
-    serve: impl FnMut(TcpStream) -> F,
+    mut serve: impl FnMut(TcpStream, IpAddr) -> F,
 ) -> Infallible {
     let connections = stream::unfold(AcceptBackoff::new(), |mut backoff| async move {
         loop {
-            if let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await {
-                return Some((stream, backoff));
+            if let Some(accepted) = backoff.handle_accept(listener.accept().await).await {
+                return Some((accepted, backoff));
             }
         }
     });
-    connections.for_each_concurrent(MAX_CONNECTIONS, serve).await;
+    connections.for_each_concurrent(MAX_CONNECTIONS, |(stream, client)| serve(stream, client.ip())).await;
     unreachable!("the stream of connections never ends")
 }

@@ -6,26 +6,68 @@
 
 use std::{
     io::{self, Write},
+    path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
 use chat_protocol::UnixMillis;
+use chat_raft::network::peers::Stream;
 use contract::status::{
     Cluster, NodeStatus, QuorumLoss, STATUS_PATH, UNSAFE_RECOVERY_PATH, UnsafeRecoveryRequest,
 };
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, StatusCode, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
 use tokio::{net::TcpStream, runtime, time};
+use tokio_rustls::TlsConnector;
+
+use crate::backup::node_client::load_tls_config;
 
 /// Timeout for one request to the node's admin API.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The arguments that say how to reach the node.
+#[derive(clap::Args)]
+pub(crate) struct NodeArguments {
+    /// Address of the node's control port (listeners.control), or of its admin port (listeners.admin) if it has none.
+    #[arg(value_name = "HOST:PORT")]
+    node: String,
+    /// Directory with the client certificate (tls.crt, tls.key) and the node's CA certificate (ca.crt).
+    #[arg(long, value_name = "DIR")]
+    certificates: Option<PathBuf>,
+    /// Name to expect in the node's certificate, if different from HOST.
+    #[arg(long, requires = "certificates")]
+    name: Option<String>,
+}
+
+impl NodeArguments {
+    fn command_line(&self) -> String {
+        let mut line = self.node.clone();
+        line.extend(
+            self.certificates.iter().map(|directory| format!(" --certificates {}", directory.display())),
+        );
+        line.extend(self.name.iter().map(|name| format!(" --name {name}")));
+        line
+    }
+
+    async fn connect(&self) -> Result<Stream, Box<dyn std::error::Error>> {
+        let stream = TcpStream::connect(&self.node).await?;
+        let Some(directory) = &self.certificates else { return Ok(Box::new(stream)) };
+        let host = self.node.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+        let name = ServerName::try_from(self.name.as_deref().unwrap_or(host).to_owned())?;
+        let connector = TlsConnector::from(Arc::new(load_tls_config(directory)?));
+        Ok(Box::new(connector.connect(name, stream).await?))
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnsafeRecoveryError {
     #[error(
-        "the request to the node at {node} failed: {reason}. Specify the HOST:PORT of its listeners.admin"
+        "the request to the node at {node} failed: {reason}. Specify the HOST:PORT of its listeners.admin, or \
+         that of its listeners.control with --certificates"
     )]
     RequestFailed { node: String, reason: String },
     #[error("the node at {node} responded with {status}: {reason}")]
@@ -36,26 +78,28 @@ pub(crate) enum UnsafeRecoveryError {
     Report(#[from] io::Error),
 }
 
-/// Runs the `rescue` command, which recovers a room that has lost its quorum. `node` is the address of a
-/// node's admin API, and the output goes to `report`.
+/// Runs the `rescue` command, which recovers a room that has lost its quorum. The output goes to `report`.
 ///
 /// If `request` is `None`, this is a dry run that only reports what would be lost and how to start the
 /// recovery.
 pub(crate) fn run(
-    node: &str,
+    target: &NodeArguments,
     request: Option<&UnsafeRecoveryRequest>,
     report: &mut impl Write,
 ) -> Result<(), UnsafeRecoveryError> {
+    let node = &target.node;
     let Some(request) = request else {
-        let body = send_request(node, Method::GET, STATUS_PATH, Vec::new())?;
+        let body = send_request(target, Method::GET, STATUS_PATH, Vec::new())?;
         let status: NodeStatus =
             serde_json::from_slice(&body).map_err(|error| node_error(node, &error.to_string()))?;
         let cluster =
             status.cluster.ok_or_else(|| UnsafeRecoveryError::NoCluster { node: node.to_owned() })?;
-        return Ok(report.write_all(describe_loss(node, &status.member, &cluster).as_bytes())?);
+        return Ok(
+            report.write_all(describe_loss(&target.command_line(), &status.member, &cluster).as_bytes())?
+        );
     };
     send_request(
-        node,
+        target,
         Method::POST,
         UNSAFE_RECOVERY_PATH,
         serde_json::to_vec(request).expect("it has string keys"),
@@ -68,7 +112,7 @@ pub(crate) fn run(
     )?)
 }
 
-fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
+fn describe_loss(node_arguments: &str, member: &str, cluster: &Cluster) -> String {
     let Some(loss) = cluster.loss.as_deref() else {
         return "nothing is lost, as far as this node knows: a majority of the voters of every shard is reachable. \
                 A node that has just started needs a few seconds to detect a loss\n"
@@ -91,7 +135,7 @@ fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
     let lost = loss.describe_each(|ms| UnixMillis(ms).to_string());
     report += &format!(
         "If you can start them again, nothing is lost. Only if their disks are lost permanently, continue \
-         with the data of this node:\n  chat-node rescue {node} --member {member} --gives-up {}\n\
+         with the data of this node:\n  chat-node rescue {node_arguments} --member {member} --gives-up {}\n\
          This loses:\n  {}\n",
         cluster.id,
         lost.join("\n  ")
@@ -103,12 +147,18 @@ fn node_error(node: &str, reason: &str) -> UnsafeRecoveryError {
     UnsafeRecoveryError::RequestFailed { node: node.to_owned(), reason: reason.to_owned() }
 }
 
-fn send_request(node: &str, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, UnsafeRecoveryError> {
+fn send_request(
+    target: &NodeArguments,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<Bytes, UnsafeRecoveryError> {
+    let node = &target.node;
     let failed = |error: &dyn std::error::Error| node_error(node, &error.to_string());
     let runtime =
         runtime::Builder::new_current_thread().enable_all().build().map_err(|error| failed(&error))?;
     let exchange = async {
-        let stream = TcpStream::connect(node).await.map_err(|error| failed(&error))?;
+        let stream = target.connect().await.map_err(|error| failed(&*error))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
         tokio::spawn(connection);

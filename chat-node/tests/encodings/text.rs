@@ -72,7 +72,8 @@ fn configurations() -> Vec<NodeConfig> {
     let tls =
         PeerTls { certificate_file: certificate_file(), key_file: key_file(), ca_file: "ca.crt".into() };
     full.listeners.trusted_proxies = vec!["192.0.2.0/24".parse().expect("a network")];
-    full.listeners.peer = Some(PeerListener { address: listen(7000), tls: Some(tls) });
+    full.listeners.peer =
+        Some(PeerListener { address: listen(7000), tls: Some(tls), allow_unauthenticated: false });
     let rule = contract::sign_in_rules::SignInRule {
         domains: Some(vec!["example.org".into()]),
         emails: Some(vec!["ann@example.org".into()]),

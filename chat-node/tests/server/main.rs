@@ -57,4 +57,5 @@ mod tls;
 mod tls_limits;
 mod tolerance;
 mod transcripts;
+mod unauthenticated_ports;
 mod websocket;

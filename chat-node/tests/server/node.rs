@@ -66,6 +66,10 @@ impl StartingNode {
         self.0.process.signal(signal).expect("our child");
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.0.process.id()
+    }
+
     /// Waits until the node serves clients.
     pub(crate) fn wait_until_ready(mut self) -> Node {
         let ready_line = eventually("the node is ready", || {
@@ -140,7 +144,7 @@ impl Node {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.started.0.process.id()
+        self.started.pid()
     }
 
     /// Returns everything that the node has written to stderr so far.

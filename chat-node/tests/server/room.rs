@@ -76,7 +76,11 @@ impl Room {
         let log = raft_log(&self.node_specs, self.shards, self.tolerate);
         let mut config = spec.config(&NodeConfig { log, ..self.shared_config.clone() });
         config.listeners.web = Some(ANY_PORT.parse::<SocketAddr>().expect("an address").into());
-        config.listeners.peer = Some(PeerListener { address: spec.peer, tls: Some(self.tls.clone()) });
+        config.listeners.peer = Some(PeerListener {
+            address: spec.peer,
+            tls: Some(self.tls.clone()),
+            allow_unauthenticated: false,
+        });
         config
     }
 

@@ -290,6 +290,13 @@ impl Room {
         let mut config = node.spec.config(&config);
         let OptionalListeners { ircs, web, webs } = node.listeners.clone();
         config.listeners = Listeners { ircs, web, webs, ..config.listeners };
+        // Only this benchmark is connected to the network of the nodes' namespaces.
+        if node.netns_pid.is_some() {
+            config.listeners.allow_unauthenticated_admin = true;
+            if let Some(peer) = &mut config.listeners.peer {
+                peer.allow_unauthenticated = true;
+            }
+        }
         Ok(config)
     }
 

@@ -44,6 +44,7 @@ pub(super) fn node_listeners(spec: &api::ChatRoomSpec, errors: &mut ValidationEr
         }),
         trusted_proxies,
         admin: any(ports::ADMIN),
+        allow_unauthenticated_admin: false,
         backups_on_admin: false,
         control: Some(config::ControlListener {
             address: any(ports::CONTROL),
@@ -59,6 +60,7 @@ pub(super) fn node_listeners(spec: &api::ChatRoomSpec, errors: &mut ValidationEr
                     key_file: file(PEER_TLS_DIRECTORY, names::PRIVATE_KEY_KEY),
                     ca_file: file(PEER_TLS_DIRECTORY, names::CA_CERTIFICATES_KEY),
                 }),
+                allow_unauthenticated: false,
             }),
             api::Mode::Stateless(_) => None,
         },

@@ -158,10 +158,31 @@ impl Dialer {
         socket: SocketAddr,
         expected_member: Option<MemberId>,
     ) -> Result<EstablishedConnection, CallError> {
+        let tls = self.tls.as_ref();
+        let rejection = match self.connect_with(socket, tls, expected_member).await {
+            Err(error @ CallError::Refused(_)) if tls.is_some_and(|tls| tls.allows_plaintext) => error,
+            result => return result,
+        };
+        match self.connect_with(socket, None, expected_member).await {
+            Ok(established) => {
+                let name = &established.theirs.name;
+                tracing::warn!(name, error = %rejection, "connected to another node without TLS");
+                Ok(established)
+            }
+            Err(error) => Err(combine_errors(vec![rejection, error])),
+        }
+    }
+
+    async fn connect_with(
+        &self,
+        socket: SocketAddr,
+        tls: Option<&Tls>,
+        expected_member: Option<MemberId>,
+    ) -> Result<EstablishedConnection, CallError> {
         let handshake = async {
             let connected = self.net.connect(socket).await;
             let stream = connected.map_err(|error| CallError::Unreachable(error.into()))?;
-            let stream = stream::connect_tls(stream, self.tls.as_ref()).await?;
+            let stream = stream::connect_tls(stream, tls).await?;
             self.handshake(stream, expected_member).await
         };
         let in_time = time::timeout(self.options.dial_timeout, handshake).await;

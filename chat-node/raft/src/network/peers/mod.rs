@@ -70,6 +70,9 @@ pub struct Tls {
     pub client: Arc<dyn Fn() -> Arc<rustls::ClientConfig> + Send + Sync>,
     /// The server name to verify. The certificates of all nodes contain this name.
     pub server_name: &'static str,
+    /// Whether to accept connections without TLS too, and to dial without TLS after a rejection. A running room can
+    /// thus switch to TLS one node at a time.
+    pub allows_plaintext: bool,
 }
 
 /// Limits and timeouts for connections between nodes.

@@ -5,7 +5,7 @@ use std::{io, time::Duration};
 use bytes::BytesMut;
 use rustls::pki_types::ServerName;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf},
     time,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -22,6 +22,9 @@ use super::{
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of the buffer used to discard incoming bytes while a connection is closing.
 const DISCARD_BUFFER_BYTES: usize = 16 << 10;
+/// First byte that a TLS client sends (RFC 8446 section 5.1). A plaintext connection starts with the high byte of the
+/// hello's length, which is zero.
+const TLS_HANDSHAKE_RECORD: u8 = 22;
 
 pub(super) async fn connect_tls(stream: Stream, tls: Option<&Tls>) -> Result<Stream, CallError> {
     let Some(tls) = tls else { return Ok(stream) };
@@ -32,8 +35,17 @@ pub(super) async fn connect_tls(stream: Stream, tls: Option<&Tls>) -> Result<Str
     Ok(Box::new(secured.map_err(to_call_error)?))
 }
 
-pub(super) async fn accept_tls(stream: Stream, tls: Option<&Tls>) -> Result<Stream, CallError> {
+pub(super) async fn accept_tls(mut stream: Stream, tls: Option<&Tls>) -> Result<Stream, CallError> {
     let Some(tls) = tls else { return Ok(stream) };
+    if tls.allows_plaintext {
+        // All later reads bypass a buffer of one byte.
+        let mut peekable = BufReader::with_capacity(1, stream);
+        let is_tls = peekable.fill_buf().await.map_err(to_call_error)? == [TLS_HANDSHAKE_RECORD];
+        stream = Box::new(peekable);
+        if !is_tls {
+            return Ok(stream);
+        }
+    }
     let secured = TlsAcceptor::from((tls.server)()).accept(stream).await;
     Ok(Box::new(secured.map_err(to_call_error)?))
 }

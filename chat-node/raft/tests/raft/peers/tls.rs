@@ -54,6 +54,7 @@ fn tls(issuer: &CertificateAuthority, trusted: &CertificateAuthority) -> Tls {
         server: Arc::new(move || Arc::clone(&server)),
         client: Arc::new(move || Arc::clone(&client)),
         server_name: NAME,
+        allows_plaintext: false,
     }
 }
 
@@ -106,4 +107,19 @@ async fn a_node_without_tls_is_refused() {
     assert!(reason.contains("the TLS handshake failed"), "{reason}");
     let reason = refused(None, Some(tls(&authority, &authority))).await;
     assert!(reason.contains("the peer does not use the chat node protocol"), "{reason}");
+}
+
+#[tokio::test]
+async fn a_node_that_allows_plaintext_connects_with_and_without_tls() {
+    let authority = CertificateAuthority::default();
+    let strict = Some(tls(&authority, &authority));
+    let lenient = Some(Tls { allows_plaintext: true, ..tls(&authority, &authority) });
+    for other in [&None, &lenient, &strict] {
+        for (client, server) in [(&lenient, other), (other, &lenient)] {
+            let two = start(me(2), server.clone(), options(), echo);
+            let one = Peers::new(me(1), client.clone(), options());
+            one.set_addresses(TWO, vec![two.address.to_string()]);
+            assert_eq!(one.call(TWO, "hello".into(), TIMEOUT).await, Ok("hello".into()));
+        }
+    }
 }

@@ -1,0 +1,65 @@
+//! Decides which requests the admin port serves, although it does not authenticate its clients.
+
+use std::net::IpAddr;
+
+use contract::{
+    backup::HISTORY_PATH_PREFIX,
+    status::{HIBERNATE_PATH, MOVE_CLIENTS_PATH},
+};
+use hyper::{Request, Response, StatusCode};
+
+use super::{Routes, control_api};
+use crate::listeners::http::{self, Body};
+
+/// Headers that a browser or a reverse proxy adds. Such a request may have been caused by another host.
+const RELAY_HEADERS: [&str; 3] = ["origin", "forwarded", "x-forwarded-for"];
+
+/// Returns a 403 response if `request` would change the room, and `routes` does not allow that for `client`.
+pub(crate) fn forbidden_change_response<B>(
+    routes: Routes,
+    client: IpAddr,
+    request: &Request<B>,
+) -> Option<Response<Body>> {
+    let path = request.uri().path();
+    let is_change = control_api::is_control_path(path)
+        || [MOVE_CLIENTS_PATH, HIBERNATE_PATH].contains(&path)
+        || path.starts_with(HISTORY_PATH_PREFIX);
+    let is_relayed = RELAY_HEADERS.iter().any(|name| request.headers().contains_key(*name));
+    let is_local = client.to_canonical().is_loopback() && !is_relayed;
+    (routes == Routes::LocalChanges && is_change && !is_local).then(|| {
+        http::text_response(
+            StatusCode::FORBIDDEN,
+            "This port does not authenticate its clients, so it accepts changes only from localhost, and not through \
+             a browser or a proxy. Send the request on the node's host, or set listeners.control and use a client \
+             certificate.\n",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_forbidden(routes: Routes, client: &str, path: &str, header: &str) -> bool {
+        let request = Request::post(path).header(header, "value").body(()).expect("a valid request");
+        forbidden_change_response(routes, client.parse().expect("an address"), &request).is_some()
+    }
+
+    #[test]
+    fn changes_need_a_local_client() {
+        let changes =
+            ["found", "rescue", "transfer-leader", "members/1f", "move-clients", "hibernate", "history/1"];
+        for path in changes.map(|name| format!("/v1/{name}")) {
+            for remote in ["192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1"] {
+                assert!(is_forbidden(Routes::LocalChanges, remote, &path, "accept"), "{remote} {path}");
+                assert!(!is_forbidden(Routes::All, remote, &path, "accept"), "{remote} {path}");
+            }
+            for local in ["127.0.0.1", "::ffff:127.0.0.1", "::1"] {
+                assert!(!is_forbidden(Routes::LocalChanges, local, &path, "accept"), "{local} {path}");
+                for header in ["Origin", "Forwarded", "X-Forwarded-For"] {
+                    assert!(is_forbidden(Routes::LocalChanges, local, &path, header), "{header} {path}");
+                }
+            }
+        }
+    }
+}

@@ -1331,6 +1331,11 @@ spec:
                     port: 8080
                 description: Ports that clients connect to. At least one must be enabled.
                 properties:
+                  allowPlaintextPasswords:
+                    description: |-
+                      Whether `irc` and `web` accept passwords and tokens although `ircs` or `webs` is set. By default, they then serve
+                      only guests and webhooks. Port forwarding and a trusted proxy that reports a TLS connection do not need this.
+                    type: boolean
                   irc:
                     default:
                       enabled: true
@@ -3263,11 +3268,11 @@ spec:
                   operator's revision is not listed, the CRD is outdated and that operator makes no
                   changes.
                 properties:
-                  r23f452d1:
+                  r05658db2:
                     default: true
                     description: Always true.
                     type: boolean
-                  r6b6aad5c:
+                  r23f452d1:
                     default: true
                     description: Always true.
                     type: boolean

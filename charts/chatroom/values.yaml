@@ -105,6 +105,7 @@ listeners: {}
   # web: {enabled: true, port: 8080}
   # ircs: {port: 6697, certificateSecret: lounge-tls}
   # webs: {port: 8443, certificateSecret: lounge-tls}
+  # allowPlaintextPasswords: false        # whether irc and web accept passwords although ircs or webs is set
 
 service: {}
   # type: ClusterIP

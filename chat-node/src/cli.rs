@@ -74,6 +74,9 @@ struct ServeArguments {
     /// Address to listen on for the web client and WebSocket, or `off` [default: [::]:8080].
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listener)]
     web: Option<ListenerFlag>,
+    /// Whether the plaintext listeners accept passwords from other hosts although TLS is configured [default: false].
+    #[arg(long, value_name = "BOOLEAN", env = process::ALLOW_PLAINTEXT_PASSWORDS_VARIABLE)]
+    allow_plaintext_passwords: Option<bool>,
     /// Address to listen on for probes, metrics and status [default: [::]:9090].
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_address)]
     admin: Option<SocketAddr>,
@@ -280,6 +283,7 @@ fn run_node(serve: ServeArguments) -> ExitCode {
         data,
         irc,
         web,
+        allow_plaintext_passwords,
         admin,
         any_address,
         workers,
@@ -288,7 +292,17 @@ fn run_node(serve: ServeArguments) -> ExitCode {
         raft_node,
     } = serve;
     let raft_node = raft_node.into();
-    let overrides = Overrides { data, irc, web, admin, any_address, workers, network, raft_node };
+    let overrides = Overrides {
+        data,
+        irc,
+        web,
+        allow_plaintext_passwords,
+        admin,
+        any_address,
+        workers,
+        network,
+        raft_node,
+    };
     let file_watch = FileWatch::new(config.clone(), overrides.clone());
     let config = match config::load(config.as_ref(), overrides) {
         Ok(config) => config,

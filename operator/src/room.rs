@@ -46,6 +46,8 @@ pub struct Room {
     pub cluster_assigns_users: bool,
     /// Whether the nodes must also listen on IPv6.
     pub uses_ipv6: bool,
+    /// Whether the plaintext listeners accept passwords although the room has TLS.
+    pub allows_plaintext_passwords: bool,
     /// Contents of the chat nodes' configuration file. Its `revision` field is unset until the ConfigMap is
     /// built.
     pub config: NodeConfig,

@@ -37,6 +37,11 @@ pub struct Listeners {
     /// is reloaded when its files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
+    /// Whether `irc` and `web` accept passwords and tokens from other hosts although `ircs` or `webs` is set. A trusted
+    /// proxy that reports a TLS connection does not need this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub allow_plaintext_passwords: bool,
     /// Address for health probes and metrics. It also serves the admin API (`/v1/*`) unless `control` is set,
     /// but accepts changes only over the loopback interface.
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
@@ -66,6 +71,27 @@ pub struct Listeners {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>", extend("format" = "network")))]
     pub trusted_proxies: Vec<IpNet>,
+}
+
+impl Listeners {
+    /// Returns the message for a client that sends credentials in plaintext, or `None` if the node accepts them.
+    pub fn plaintext_rejection(&self) -> Option<String> {
+        if self.allow_plaintext_passwords {
+            return None;
+        }
+        let irc_port =
+            self.ircs.as_ref().map(|ircs| ircs.sts_port.map_or(ircs.address.port(), NonZeroU16::get));
+        // The port of `webs` is omitted, because a Service usually exposes it as another port.
+        let remedy = match (irc_port, &self.webs) {
+            (None, None) => return None,
+            (Some(port), None) => format!("connect with TLS to port {port} in an IRC client"),
+            (None, Some(_)) => "use the chat's https:// address".to_owned(),
+            (Some(port), Some(_)) => {
+                format!("connect with TLS to port {port}, or use the chat's https:// address")
+            }
+        };
+        Some(format!("This connection is not encrypted, so you cannot sign in: {remedy}"))
+    }
 }
 
 /// Deserializes a listener from a mapping, or from a bare address with defaults for the other keys. `null`
@@ -164,8 +190,8 @@ pub struct SecureTcpListener {
     /// over TLS. If omitted, `sts` is not advertised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_duration: Option<Span>,
-    /// TLS port advertised to clients in the `sts` policy. Set it if a proxy or Service exposes this listener
-    /// on a different port. Defaults to the port of `address`.
+    /// TLS port advertised to clients in the `sts` policy, and when a plaintext sign-in is rejected. Set it if a
+    /// proxy or Service exposes this listener on a different port. Defaults to the port of `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_port: Option<NonZeroU16>,
 }
@@ -255,6 +281,7 @@ impl Default for Listeners {
             ircs: None,
             web: Some(WebListener { address: wildcard_address(ports::WEB), allowed_origins: Vec::new() }),
             webs: None,
+            allow_plaintext_passwords: false,
             admin: wildcard_address(ports::ADMIN),
             allow_unauthenticated_admin: false,
             backups_on_admin: false,

@@ -12,6 +12,8 @@ pub const ZONE_VARIABLE: &str = "CHAT_NODE_ZONE";
 pub const ZONES_FIRST_VARIABLE: &str = "CHAT_NODE_ZONES_FIRST";
 /// Environment variable that overrides `log.raft.removalDelay`.
 pub const REMOVAL_DELAY_VARIABLE: &str = "CHAT_NODE_REMOVAL_DELAY";
+/// Environment variable that overrides `listeners.allowPlaintextPasswords`.
+pub const ALLOW_PLAINTEXT_PASSWORDS_VARIABLE: &str = "CHAT_NODE_ALLOW_PLAINTEXT_PASSWORDS";
 /// Environment variable whose value replaces `0.0.0.0` in the configured listener addresses. Set it to `::`
 /// to listen on all IPv4 and IPv6 addresses.
 ///

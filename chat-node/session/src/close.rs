@@ -65,6 +65,8 @@ pub enum CloseReason {
     PasswordRequired,
     AccountRequired,
     WrongPassword,
+    /// The client has sent credentials in plaintext. Contains the message that says where to connect instead.
+    TlsRequired(String),
     /// The client matches a server ban. Contains the reason for the ban.
     Banned(String),
     TooManySessions,
@@ -173,6 +175,7 @@ impl CloseReason {
                 "You need an account on this network: sign in with SASL, or send PASS <account>:<password>",
             ),
             Self::WrongPassword => (Refused, "Wrong account name or password"),
+            Self::TlsRequired(text) => (Refused, text.as_str()),
             Self::Banned(reason) => {
                 return (Refused, format!("You are banned from this server: {reason}").into());
             }
@@ -240,7 +243,7 @@ mod tests {
             ResumedElsewhere, SignedOut, PasswordChanged, CredentialsRemoved,
             SignInExpired, ProviderRequired, AccountLocked, Hibernating, LowMemory,
             AccountPending, SignedOutByOperator, NodeStalled, AccountSuspended, TokenRevoked,
-            ClaimsNotAllowed, GuestAccessEnded,
+            ClaimsNotAllowed, GuestAccessEnded, TlsRequired(text()),
         ];
         all.into_iter()
     }

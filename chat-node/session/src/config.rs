@@ -42,6 +42,8 @@ pub struct SessionConfig {
     pub identity_provider: Option<String>,
     /// The rules that decide which users of the identity provider may sign in, and which become operators.
     pub sign_in_rules: SignInRules,
+    /// The message for a client that sends credentials in plaintext, or `None` if the node accepts them.
+    pub plaintext_rejection: Option<String>,
     /// Whether users may register accounts.
     pub account_registration: bool,
     /// Whether clients must sign in to an account to connect.
@@ -103,6 +105,7 @@ impl SessionConfig {
             password_iterations,
             identity_provider: config.accounts.oidc.as_ref().map(IdentityProvider::discovery_url),
             sign_in_rules: SignInRules::from_config(config),
+            plaintext_rejection: config.listeners.plaintext_rejection(),
             account_registration: config.accounts.registration,
             account_required: config.accounts.required,
             guest_account: config.accounts.guests.as_deref().map(configured_account),

@@ -36,6 +36,7 @@ pub(crate) struct Overrides {
     pub(crate) data: Option<PathBuf>,
     pub(crate) irc: Option<ListenerFlag>,
     pub(crate) web: Option<ListenerFlag>,
+    pub(crate) allow_plaintext_passwords: Option<bool>,
     pub(crate) admin: Option<SocketAddr>,
     /// Wildcard address that replaces `0.0.0.0` in the configured listener addresses.
     pub(crate) any_address: Option<IpAddr>,
@@ -93,7 +94,17 @@ fn from_text(file: Option<&str>, text: &str, overrides: Overrides) -> Result<Nod
 impl Overrides {
     /// Returns a `(configuration key, flag name)` pair for each override that is set.
     fn overridden_keys(&self) -> Vec<(&'static str, &'static str)> {
-        let Self { data, irc, web, admin, any_address: _, workers, network, raft_node } = self;
+        let Self {
+            data,
+            irc,
+            web,
+            allow_plaintext_passwords: _,
+            admin,
+            any_address: _,
+            workers,
+            network,
+            raft_node,
+        } = self;
         let RaftNodeFlags { name, advertise, host: _, zone: _, zones_first: _, removal_delay: _ } = raft_node;
         [
             (data.is_some(), ("data", "--data")),
@@ -162,7 +173,17 @@ fn parse(file: &str, text: &str) -> Result<NodeConfig, ConfigError> {
 }
 
 fn apply_overrides(config: &mut NodeConfig, overrides: Overrides) {
-    let Overrides { data, irc, web, admin, any_address, workers, network, raft_node } = overrides;
+    let Overrides {
+        data,
+        irc,
+        web,
+        allow_plaintext_passwords,
+        admin,
+        any_address,
+        workers,
+        network,
+        raft_node,
+    } = overrides;
     // Do this first, so that addresses given as flags are used unchanged.
     if let Some(any_address) = any_address {
         replace_any_address(&mut config.listeners, any_address);
@@ -183,6 +204,9 @@ fn apply_overrides(config: &mut NodeConfig, overrides: Overrides) {
         }
         Some(ListenerFlag::Off) => config.listeners.web = None,
         None => {}
+    }
+    if let Some(is_allowed) = allow_plaintext_passwords {
+        config.listeners.allow_plaintext_passwords = is_allowed;
     }
     if let Some(admin) = admin {
         config.listeners.admin = admin;
@@ -216,6 +240,7 @@ fn replace_any_address(listeners: &mut Listeners, any_address: IpAddr) {
         ircs,
         web,
         webs,
+        allow_plaintext_passwords: _,
         admin,
         allow_unauthenticated_admin: _,
         backups_on_admin: _,

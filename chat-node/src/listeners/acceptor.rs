@@ -38,6 +38,7 @@ use crate::{
         https,
         listen::{self, AcceptBackoff},
         origin::OriginPolicy,
+        plaintext,
         rejection_sender::RejectionSender,
         tcp::{self, IrcContext},
         trusted_proxies::{Client, TrustedProxies},
@@ -45,6 +46,9 @@ use crate::{
     },
     worker::pool::IncomingConnection,
 };
+
+/// Maximum time for which the body of a rejected request is read, so that the client gets the response.
+const REJECTED_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handle to the thread that accepts client connections. Dropping it closes the listeners and stops the
 /// thread.
@@ -245,6 +249,13 @@ async fn respond<C: UpgradableConnection>(
             return http::closing_text_response(StatusCode::BAD_REQUEST, format!("{error}\n"));
         }
     };
+    let rejection = plaintext::rejection(&request, client, &web.shared_state.config.borrow().listeners);
+    if let Some(text) = rejection {
+        http::discard_body(request.into_body(), REJECTED_BODY_TIMEOUT);
+        let mut response = http::text_response(StatusCode::FORBIDDEN, format!("{text}.\n"));
+        web::add_security_headers(&mut response);
+        return response;
+    }
     if request.uri().path().starts_with(contract::hooks::PATH_PREFIX) {
         let mut response = hooks::route::handle_request(request, client.address, &web.shared_state).await;
         web::add_security_headers(&mut response);

@@ -6,7 +6,8 @@
 //! - Accepting: the acceptor thread (`acceptor.rs`), IRC connections (`tcp.rs`), and connection limits per
 //!   node and per address (`admission.rs`).
 //! - HTTP: request limits (`http.rs`), TLS handshakes (`https.rs`), the web client and the WebSocket
-//!   handshake (`web.rs`), the client's files (`assets/mod.rs`), and origin checks (`origin.rs`).
+//!   handshake (`web.rs`), the client's files (`assets/mod.rs`), origin checks (`origin.rs`), and credentials
+//!   without TLS (`plaintext.rs`).
 //! - Proxies: `trusted_proxies.rs`, `proxy_protocol.rs`, `forwarded.rs`.
 
 pub(crate) mod acceptor;
@@ -17,6 +18,7 @@ pub(crate) mod http;
 pub(crate) mod https;
 pub(crate) mod listen;
 pub(crate) mod origin;
+mod plaintext;
 pub(crate) mod proxy_protocol;
 pub(crate) mod rejection_sender;
 pub(crate) mod tcp;
@@ -121,6 +123,7 @@ pub(crate) fn bind(
         ircs,
         web,
         webs,
+        allow_plaintext_passwords: _,
         admin,
         allow_unauthenticated_admin,
         backups_on_admin: _,

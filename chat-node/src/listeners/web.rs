@@ -67,8 +67,8 @@ pub(crate) struct RoomInfo {
     channels: Vec<String>,
     /// Identifies the web client that this node serves.
     client_version: &'static str,
-    /// Whether the web client is also served over HTTPS. If so, the web client refuses to send passwords over
-    /// plain HTTP.
+    /// Whether the web client must not send passwords over plain HTTP, because it is also served over HTTPS, or the
+    /// node would reject them.
     has_tls: bool,
     /// The host name of the OpenID Connect provider, if one is configured.
     identity_provider: Option<String>,
@@ -98,7 +98,7 @@ impl RoomInfo {
                 .map(|channel| channel.name.clone())
                 .collect(),
             client_version: CLIENT_VERSION,
-            has_tls: config.listeners.webs.is_some(),
+            has_tls: config.listeners.webs.is_some() || config.listeners.plaintext_rejection().is_some(),
             identity_provider: identity_provider.map(str::to_owned),
             network: config.network.clone(),
             refuses_page: false,

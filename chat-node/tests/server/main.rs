@@ -38,6 +38,7 @@ mod node;
 mod operator_reserve;
 mod persistent_data;
 mod pki;
+mod plaintext_passwords;
 mod programs;
 mod proxies;
 mod purge;

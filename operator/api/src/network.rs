@@ -47,6 +47,11 @@ pub struct Listeners {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
 
+    /// Whether `irc` and `web` accept passwords and tokens although `ircs` or `webs` is set. By default, they then serve
+    /// only guests and webhooks. Port forwarding and a trusted proxy that reports a TLS connection do not need this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_plaintext_passwords: bool,
+
     /// CIDRs of the proxies and load balancers that are trusted to report client addresses, such as
     /// 10.0.0.0/8.
     ///

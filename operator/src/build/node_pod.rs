@@ -338,7 +338,12 @@ pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
     // The configuration file keeps IPv4 addresses, because earlier versions read it too.
     let any_address = env::value(process::ANY_ADDRESS_VARIABLE, "::");
     let identity = room.stateful().map(|_| identity_variables(room)).into_iter().flatten();
-    identity.chain(raft_variables(room)).chain(room.uses_ipv6.then_some(any_address)).collect()
+    let plaintext_passwords = env::value(process::ALLOW_PLAINTEXT_PASSWORDS_VARIABLE, "true");
+    identity
+        .chain(raft_variables(room))
+        .chain(room.uses_ipv6.then_some(any_address))
+        .chain(room.allows_plaintext_passwords.then_some(plaintext_passwords))
+        .collect()
 }
 
 /// Returns the environment variables for a stateful room's removal delay and zone tolerance.

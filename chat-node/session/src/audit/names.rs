@@ -107,6 +107,7 @@ pub(crate) fn denial_name(reason: &CloseReason) -> &'static str {
     match reason {
         CloseReason::WrongPassword => "wrong-password",
         CloseReason::TooManyWrongPasswords => "too-many-attempts",
+        CloseReason::TlsRequired(_) => "tls-required",
         CloseReason::TokenRevoked => "invalid-token",
         CloseReason::AccountSuspended => "suspended",
         CloseReason::AccountLocked => "locked",

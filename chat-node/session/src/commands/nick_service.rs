@@ -22,6 +22,7 @@ use crate::{
         devices::{sign_out_all_users, sign_out_everywhere},
         outcome::OTHER_ACCOUNT,
         passwords::PASSWORD_LENGTH,
+        plaintext::TLS_REQUIRED,
     },
 };
 
@@ -323,6 +324,9 @@ fn account_registration_error<Who>(
     nick: &str,
     password: &str,
 ) -> Option<(&'static str, String)> {
+    if let Some(reason) = cx.plaintext_rejection() {
+        return Some((TLS_REQUIRED, reason.text().into_owned()));
+    }
     let (room, directory) = (cx.room, cx.room.replicas.directory());
     let is_open = room.config.account_registration && !room.is_restricted_by_rules();
     if !room.offers_accounts() || !is_open || room.is_reserved_account_name(nick) {

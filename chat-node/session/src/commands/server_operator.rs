@@ -18,7 +18,7 @@ use crate::{
     room::replicas::Replicas,
     sign_in::{
         SignIns,
-        outcome::{NOT_AN_OPERATOR, become_server_operator},
+        outcome::{NOT_AN_OPERATOR, become_server_operator, reject_password},
     },
 };
 
@@ -39,6 +39,11 @@ fn authenticate_operator(
     account: Option<&str>,
     password: Option<&str>,
 ) {
+    if password.is_some()
+        && let Some(reason) = cx.plaintext_rejection()
+    {
+        return reject_password(cx, account.unwrap_or_default(), &CheckPurpose::ServerOperator, reason);
+    }
     if let Some(pending) = cx.room.first_pending_account([account]) {
         let (identity, account, password) = (cx.identity, pending.clone(), password.map(str::to_owned));
         return sign_ins.wait_for_account(cx, &pending, move |sign_ins, cx| {

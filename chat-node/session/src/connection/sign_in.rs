@@ -11,6 +11,8 @@ pub(crate) struct SignInProgress {
     pub(crate) rejected_nick: Option<Box<str>>,
     /// The method of the latest attempt.
     pub(crate) method: SignInMethod,
+    /// Whether a trusted gateway has reported with WEBIRC that the client reached it over TLS.
+    pub(crate) has_tls_to_gateway: bool,
     pub(crate) sasl: Option<Box<SaslExchange>>,
     pub(crate) credential_check: Option<Box<CredentialCheck>>,
 }

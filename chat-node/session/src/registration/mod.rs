@@ -32,7 +32,7 @@ use crate::{
     fixed_limits::{MAX_REAL_NAME_BYTES, MAX_USERNAME_BYTES},
     registration::nick_requests::NickRequest,
     room::RoomView,
-    sign_in::SignIns,
+    sign_in::{SignIns, outcome::reject_password},
     token,
     types::{ConnectionId, StrictTransport},
 };
@@ -98,9 +98,10 @@ impl Registrations {
                 client_info.host = name::format_host(address);
                 // The connection is secure only if both hops are: client to gateway, and gateway to server.
                 let options = line.params.get_or_empty(4);
-                client_info.secure &=
-                    options.split(' ').any(|option| option.split('=').next() == Some("secure"));
+                let has_tls = options.split(' ').any(|option| option.split('=').next() == Some("secure"));
+                client_info.secure &= has_tls;
                 cx.connection_mut().limited_address = client_info.limited_address();
+                cx.connection_mut().sign_in.has_tls_to_gateway = has_tls;
                 self.webirc_clients.push((cx.id, address));
                 return;
             }
@@ -219,6 +220,10 @@ fn start_pass_sign_in<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &mut Sign
     let registration = cx.connection_mut().registration();
     let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
     let nick = registration.nick.clone().unwrap_or_default();
+    if let Some(reason) = cx.plaintext_rejection() {
+        reject_password(cx, "", &CheckPurpose::SignIn(AuthMethod::Pass), reason);
+        return true;
+    }
     let known =
         |name: &str| cx.room.offers_accounts() && cx.room.replicas.directory().account(name).is_some();
     let named =

@@ -19,6 +19,7 @@ use crate::{
         operator_reserve::{has_signed_in_to_operator_account, reject_for_lack_of_capacity},
     },
     room::{RoomView, backpressure::MemoryPressure},
+    sign_in::plaintext::TLS_REQUIRED,
     token::{self, Token},
     types::ConnectionId,
 };
@@ -32,6 +33,16 @@ impl Registrations {
         let known = directory
             .session_by_token(&presented_token)
             .and_then(|id| Some((directory.session(id)?.user, id)));
+        // The token of a session that needed a password is worth as much as that password.
+        let is_signed_in = known
+            .is_some_and(|(user, _)| room.config.account_required || directory.account_of(user).is_some());
+        let mut cx = clients.for_connection(room, id);
+        if is_signed_in && let Some(reason) = cx.plaintext_rejection() {
+            let account = known.and_then(|(user, _)| account_name(room, user));
+            cx.audit_authentication(AuditAction::ResumeSession, account, Some(denial_name(&reason)));
+            cx.fail("RESUME", TLS_REQUIRED, &[], &reason.text());
+            return cx.close(reason);
+        }
         let is_operator = has_signed_in_to_operator_account(room, clients, id)
             || known.is_some_and(|(user, _)| room.is_or_may_become_server_operator(user));
         if clients.connections.get(id).is_in_operator_reserve && !is_operator {

@@ -11,6 +11,7 @@ pub(crate) mod outcome;
 pub(crate) mod password_hashing;
 pub(crate) mod passwords;
 pub(crate) mod pending_accounts;
+pub(crate) mod plaintext;
 mod provider_names;
 pub(crate) mod sasl;
 pub(crate) mod token_job;

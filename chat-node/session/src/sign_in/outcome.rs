@@ -117,7 +117,7 @@ pub(crate) fn reply_signed_in<Who>(cx: &mut CommandContext<'_, Who>, account: &s
 
 /// Tells the client that its password was rejected. If the password came from `PASS`, also closes the
 /// connection, because the client cannot retry.
-pub(super) fn reject_password<Who>(
+pub(crate) fn reject_password<Who>(
     cx: &mut CommandContext<'_, Who>,
     account: &str,
     purpose: &CheckPurpose,

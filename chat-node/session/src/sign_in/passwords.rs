@@ -78,6 +78,9 @@ impl SignIns {
         (salt, iterations): ([u8; 16], u32),
         purpose: CheckPurpose,
     ) {
+        if let Some(reason) = cx.plaintext_rejection() {
+            return reject_password(cx, account, &purpose, reason);
+        }
         let number = self.start_credential_check(cx, account, purpose);
         let password = password.to_owned();
         let owner = cx.connection().job_owner();

@@ -12,7 +12,7 @@ use crate::{
     sign_in::{
         SignIns,
         devices::{SASL_MECHANISM, sign_in_by_token},
-        outcome::{complete_sign_in, password_sign_in},
+        outcome::{complete_sign_in, password_sign_in, reject_password},
         password_hashing::verify_proof,
     },
     token,
@@ -249,6 +249,10 @@ fn begin_exchange<Who>(cx: &mut CommandContext<'_, Who>, mechanism: &str) {
         }
     };
     cx.connection_mut().sign_in.method = sign_in_method(&next);
+    // SCRAM is rejected too: an eavesdropper could guess the password offline, and would see the session's tokens.
+    if let Some(reason) = cx.plaintext_rejection() {
+        return reject_password(cx, "", &CheckPurpose::SignIn(AuthMethod::Sasl), reason);
+    }
     send_sasl_challenge(cx, next, "");
 }
 

@@ -76,7 +76,7 @@ const RUST_TEST_GROUPS: [TestGroup; 9] = [
     },
 ];
 
-const FULL_DISK_TESTS: &str = "binary(server) & test(/^disk::/)";
+const NAMESPACE_TESTS: &str = "binary(server) & test(/^(disk::|unauthenticated_ports::other_hosts_)/)";
 const MEMORY_LIMIT_TESTS: &str = "binary(server) & test(/^memory::/)";
 
 /// Prompts for the sudo password if any package has to be installed.
@@ -145,25 +145,24 @@ pub(super) fn without_missing_packages(runner: &Runner, filterset: &str) -> Stri
 /// Removes the tests that need unavailable privileges from the cargo-nextest `filterset`, and returns the new
 /// filterset. The removed tests are recorded as skipped.
 pub(super) fn without_missing_privileges(runner: &Runner, filterset: &str) -> String {
-    let privileged = [
-        (FULL_DISK_TESTS, require_mount_namespace(runner)),
-        (MEMORY_LIMIT_TESTS, require_memory_cgroup(runner)),
-    ];
+    let privileged =
+        [(NAMESPACE_TESTS, require_namespaces(runner)), (MEMORY_LIMIT_TESTS, require_memory_cgroup(runner))];
     let impossible = privileged.into_iter().filter(|(_, is_permitted)| !is_permitted);
     impossible.fold(format!("({filterset})"), |set, (tests, _)| format!("{set} - ({tests})"))
 }
 
-/// Returns whether tests can create a mount namespace. If not, records the full-disk tests as skipped.
-fn require_mount_namespace(runner: &Runner) -> bool {
-    let flags: &[&str] = if root::is_root() { &["--mount"] } else { &["--map-root-user", "--mount"] };
-    let may_mount = Cmd::new("unshare").args(flags).args(["true"]).output().is_ok();
-    if !may_mount {
+/// Returns whether tests can create mount and network namespaces. If not, records those tests as skipped.
+fn require_namespaces(runner: &Runner) -> bool {
+    let flags: &[&str] =
+        if root::is_root() { &["--mount", "--net"] } else { &["--map-root-user", "--mount", "--net"] };
+    let is_permitted = Cmd::new("unshare").args(flags).args(["true"]).output().is_ok();
+    if !is_permitted {
         runner.record_skipped(
-            "tests of a full disk",
-            "they mount a file system. Allow unprivileged user namespaces",
+            "tests of a full disk and of remote admin requests",
+            "they create namespaces. Allow unprivileged user namespaces",
         );
     }
-    may_mount
+    is_permitted
 }
 
 /// Returns whether tests can create a memory cgroup. If not, records the memory limit tests as skipped.

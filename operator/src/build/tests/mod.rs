@@ -471,3 +471,17 @@ fn certificates_are_stored_in_secrets_owned_by_the_room() {
     let stateless = super::certificate_secrets(&managed(), crate::testing::NOW);
     assert_eq!(stateless.len(), 1, "its nodes do not talk to each other");
 }
+
+#[test]
+fn nodes_accept_plaintext_passwords_only_if_the_spec_allows_it() {
+    let variable = json!({"name": "CHAT_NODE_ALLOW_PLAINTEXT_PASSWORDS", "value": "true"});
+    for is_allowed in [false, true] {
+        let mut chat_room = stateless_room(3, &json!({"managed": {}}));
+        chat_room.spec.listeners.allow_plaintext_passwords = is_allowed;
+        let room = validate(&chat_room, &Observed::default(), &defaults()).unwrap();
+        let environment = super::node_pod::environment(&room);
+        assert_eq!(environment.iter().any(|entry| json!(entry) == variable), is_allowed);
+        // Nodes reject a configuration file with a key that they do not know.
+        assert_eq!(json!(room.config.listeners).get("allowPlaintextPasswords"), None);
+    }
+}

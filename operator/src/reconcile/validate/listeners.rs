@@ -42,6 +42,8 @@ pub(super) fn node_listeners(spec: &api::ChatRoomSpec, errors: &mut ValidationEr
             key_file: file(WEB_TLS_DIRECTORY, names::PRIVATE_KEY_KEY),
             allowed_origins: lowercase_origins(&webs.allowed_origins),
         }),
+        // Passed as an environment variable, so that the field can be set before the nodes are upgraded.
+        allow_plaintext_passwords: false,
         trusted_proxies,
         admin: any(ports::ADMIN),
         allow_unauthenticated_admin: false,

@@ -188,6 +188,7 @@ pub fn validate(
         pod_template,
         cluster_assigns_users: defaults.cluster_assigns_users,
         uses_ipv6: defaults.cluster_prefers_ipv6 || service.uses_ipv6(),
+        allows_plaintext_passwords: listeners.allow_plaintext_passwords,
         config_hash: restarts::config_hash(&config, observed),
         is_restart_pending: new_restart.is_some(),
         restarted_at: new_restart.or_else(|| restarts::applied_restart_request(observed)),

@@ -24,9 +24,11 @@ impl Requirement {
 }
 
 /// System programs that `cargo xtask test` needs.
-pub(crate) const FOR_TESTS: [Requirement; 19] = [
+pub(crate) const FOR_TESTS: [Requirement; 20] = [
     // Used by tests to send signals.
     Requirement::new(&["kill"], "procps"),
+    // Adds an address to the network namespace of a test.
+    Requirement::new(&["ip"], "iproute2"),
     // A static binary, from which the development cluster's tests build an image.
     Requirement::new(&["busybox"], "busybox-static"),
     Requirement::new(&["node"], "nodejs"),

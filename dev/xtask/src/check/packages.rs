@@ -28,7 +28,7 @@ struct TestGroup {
     filterset: &'static str,
 }
 
-const RUST_TEST_GROUPS: [TestGroup; 9] = [
+const RUST_TEST_GROUPS: [TestGroup; 10] = [
     TestGroup {
         packages: &["procps", "redis-tools"],
         description: "tests of processes and of Valkey",
@@ -68,6 +68,11 @@ const RUST_TEST_GROUPS: [TestGroup; 9] = [
         packages: &["busybox-static"],
         description: "tests of images and of shell scripts",
         filterset: "package(devcluster) & test(/^images::/) | test(messages_from_shell_one_liners)",
+    },
+    TestGroup {
+        packages: &["iproute2"],
+        description: "tests of remote admin requests",
+        filterset: "binary(server) & test(/^unauthenticated_ports::other_hosts_/)",
     },
     TestGroup {
         packages: &["lua5.1"],

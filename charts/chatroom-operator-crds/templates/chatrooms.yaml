@@ -3166,6 +3166,24 @@ spec:
                       condition.
                     minimum: 0.0
                     type: integer
+                  lostDisks:
+                    description: |-
+                      Members whose disks are gone, if that has left a shard without a quorum. After 30 seconds, the Stalled condition
+                      reports them with the reason MajorityLost.
+                    properties:
+                      members:
+                        description: Names of the members.
+                        items:
+                          type: string
+                        type: array
+                      since:
+                        description: Time since which the operator has seen exactly these disks missing.
+                        format: date-time
+                        type: string
+                    required:
+                    - members
+                    - since
+                    type: object
                   spreadAttempt:
                     description: |-
                       Latest attempt to separate voters that share a Kubernetes node. It keeps the operator from repeating a move that
@@ -3269,11 +3287,15 @@ spec:
                   operator's revision is not listed, the CRD is outdated and that operator makes no
                   changes.
                 properties:
-                  r05658db2:
+                  r23f452d1:
                     default: true
                     description: Always true.
                     type: boolean
-                  r23f452d1:
+                  r580dc79a:
+                    default: true
+                    description: Always true.
+                    type: boolean
+                  r6b6aad5c:
                     default: true
                     description: Always true.
                     type: boolean

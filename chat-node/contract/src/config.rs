@@ -15,7 +15,7 @@ pub use crate::{
     connection_limits::ConnectionLimits,
     listeners::{
         ControlListener, Listeners, PEER_NAME, PeerListener, PeerTls, SecureTcpListener, SecureWebListener,
-        TcpListener, WebListener,
+        TcpListener, WebListener, is_localhost,
     },
 };
 use crate::{

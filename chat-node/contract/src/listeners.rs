@@ -3,7 +3,7 @@
 use std::{
     fmt,
     marker::PhantomData,
-    net::{Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     num::NonZeroU16,
     path::PathBuf,
 };
@@ -92,6 +92,14 @@ impl Listeners {
         };
         Some(format!("This connection is not encrypted, so you cannot sign in: {remedy}"))
     }
+}
+
+/// Returns whether a connection from `client` has started on this host.
+///
+/// Other loopback addresses do not count, because Istio's sidecar forwards remote connections from `127.0.0.6`.
+pub fn is_localhost(client: IpAddr) -> bool {
+    let client = client.to_canonical();
+    client == Ipv4Addr::LOCALHOST || client == Ipv6Addr::LOCALHOST
 }
 
 /// Deserializes a listener from a mapping, or from a bare address with defaults for the other keys. `null`

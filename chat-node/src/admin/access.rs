@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use contract::{
     backup::HISTORY_PATH_PREFIX,
+    config::is_localhost,
     status::{HIBERNATE_PATH, MOVE_CLIENTS_PATH},
 };
 use hyper::{Request, Response, StatusCode};
@@ -25,7 +26,7 @@ pub(crate) fn forbidden_change_response<B>(
         || [MOVE_CLIENTS_PATH, HIBERNATE_PATH].contains(&path)
         || path.starts_with(HISTORY_PATH_PREFIX);
     let is_relayed = RELAY_HEADERS.iter().any(|name| request.headers().contains_key(*name));
-    let is_local = client.to_canonical().is_loopback() && !is_relayed;
+    let is_local = is_localhost(client) && !is_relayed;
     (routes == Routes::LocalChanges && is_change && !is_local).then(|| {
         http::text_response(
             StatusCode::FORBIDDEN,
@@ -50,7 +51,7 @@ mod tests {
         let changes =
             ["found", "rescue", "transfer-leader", "members/1f", "move-clients", "hibernate", "history/1"];
         for path in changes.map(|name| format!("/v1/{name}")) {
-            for remote in ["192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1"] {
+            for remote in ["192.0.2.1", "127.0.0.6", "::ffff:192.0.2.1", "2001:db8::1"] {
                 assert!(is_forbidden(Routes::LocalChanges, remote, &path, "accept"), "{remote} {path}");
                 assert!(!is_forbidden(Routes::All, remote, &path, "accept"), "{remote} {path}");
             }

@@ -1,6 +1,6 @@
 //! Rejects HTTP requests that carry credentials in plaintext, although the node offers TLS.
 
-use contract::config::Listeners;
+use contract::config::{Listeners, is_localhost};
 use hyper::{Method, Request, header::AUTHORIZATION};
 
 use crate::{accounts::identity_provider::sign_in, files, listeners::trusted_proxies::Client};
@@ -9,7 +9,7 @@ use crate::{accounts::identity_provider::sign_in, files, listeners::trusted_prox
 ///
 /// Webhooks are served, because their senders are often in the same cluster, and a hook's token can only post.
 pub(super) fn rejection<B>(request: &Request<B>, client: Client, listeners: &Listeners) -> Option<String> {
-    let is_protected = client.secure || client.address.to_canonical().is_loopback();
+    let is_protected = client.secure || is_localhost(client.address);
     if is_protected || !involves_credentials(request) {
         return None;
     }

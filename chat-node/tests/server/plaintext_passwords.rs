@@ -83,7 +83,7 @@ fn credentials_in_plaintext_are_rejected_with_the_tls_port() {
     client.read_until_closed();
 
     let mut guest = remote_client(node).register("guest", "sasl chatroom.dev/sign-in");
-    let mechanisms = ["PLAIN", "SCRAM-SHA-256", "CHATROOM-TOKEN"];
+    let mechanisms = ["PLAIN", "SCRAM-SHA-256"];
     let sasl = mechanisms.map(|mechanism| (format!("AUTHENTICATE {mechanism}"), " 904 "));
     for (command, reply) in sasl.into_iter().chain([
         (format!("REGISTER * * {PASSWORD}"), "FAIL REGISTER TLS_REQUIRED"),
@@ -97,6 +97,8 @@ fn credentials_in_plaintext_are_rejected_with_the_tls_port() {
         assert!(line.contains(reply), "{command}: {line}");
     }
     guest.join("#lounge");
+    guest.send("AUTHENTICATE CHATROOM-TOKEN");
+    assert!(guest.wait(ADVICE).starts_with("ERROR "), "a device must not be told that its token is invalid");
 
     let stream = TcpStream::connect(node.web).expect("connected");
     let mut page =

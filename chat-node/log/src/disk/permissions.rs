@@ -1,8 +1,8 @@
 //! Keeps a room's data from being read by the other users of the host.
 //!
-//! Only the owner has access, unless the directory is *shared with its group*: it or one of its ancestors is
-//! group-writable or has the setgid bit. Kubernetes sets both on a volume with an `fsGroup`, through which pods with
-//! different user IDs share that volume.
+//! Only the owner has access, unless the directory is *shared with its group*: it or one of its ancestors has the
+//! setgid bit, or is writable for the process's group. Kubernetes sets the setgid bit on a volume with an `fsGroup`,
+//! through which pods with different user IDs share that volume.
 
 use std::{
     fs::{self, DirBuilder, File, Permissions},
@@ -13,7 +13,7 @@ use std::{
 
 use rustix::{
     fs::{Mode, OFlags},
-    process::{geteuid, umask},
+    process::{getegid, geteuid, umask},
 };
 
 const GROUP_BITS: u32 = 0o070;
@@ -87,10 +87,29 @@ fn remove_permissions(path: &Path, bits: u32) -> io::Result<()> {
 
 fn forbidden_bits(directory: &Path) -> u32 {
     let is_shared = |directory: &Path| {
-        fs::metadata(directory).is_ok_and(|metadata| {
-            metadata.mode() & (GROUP_WRITE_BIT | SETGID_BIT) != 0 && metadata.mode() & STICKY_BIT == 0
-        })
+        fs::metadata(directory)
+            .is_ok_and(|metadata| is_shared_with_group(metadata.mode(), metadata.gid() == getegid().as_raw()))
     };
     let is_in_shared_directory = path::absolute(directory).is_ok_and(|path| path.ancestors().any(is_shared));
     if is_in_shared_directory { OTHER_BITS } else { GROUP_BITS | OTHER_BITS }
+}
+
+/// Returns whether a directory with `mode` is meant for the group that new files in it get. Without the setgid bit, that
+/// is the process's group.
+fn is_shared_with_group(mode: u32, has_process_group: bool) -> bool {
+    let write_bit = if has_process_group { GROUP_WRITE_BIT } else { OTHER_WRITE_BIT };
+    mode & (SETGID_BIT | write_bit) != 0 && mode & STICKY_BIT == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_of_another_group_is_not_shared_with_the_group_of_the_process() {
+        assert!(!is_shared_with_group(0o775, false));
+        assert!(is_shared_with_group(0o775, true));
+        assert!(is_shared_with_group(0o2750, false));
+        assert!(is_shared_with_group(0o777, false));
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use contract::config::is_localhost;
+
 use crate::{clients::context::CommandContext, close::CloseReason};
 
 /// Code of the `FAIL` reply to a command that the client must send over TLS.
@@ -16,7 +18,7 @@ impl<Who> CommandContext<'_, Who> {
         let address = connection.client_info.host.parse::<IpAddr>();
         let is_protected = connection.client_info.secure
             || connection.sign_in.has_tls_to_gateway
-            || address.is_ok_and(|address| address.to_canonical().is_loopback());
+            || address.is_ok_and(is_localhost);
         (!is_protected).then(|| CloseReason::TlsRequired(text.clone()))
     }
 }

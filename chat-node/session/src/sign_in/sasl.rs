@@ -251,6 +251,11 @@ fn begin_exchange<Who>(cx: &mut CommandContext<'_, Who>, mechanism: &str) {
     cx.connection_mut().sign_in.method = sign_in_method(&next);
     // SCRAM is rejected too: an eavesdropper could guess the password offline, and would see the session's tokens.
     if let Some(reason) = cx.plaintext_rejection() {
+        if matches!(next, SaslStep::Device) {
+            // A device would discard its token after ERR_SASLFAIL, although the token is still valid.
+            cx.audit_failed_sign_in("", denial_name(&reason));
+            return cx.close(reason);
+        }
         return reject_password(cx, "", &CheckPurpose::SignIn(AuthMethod::Sasl), reason);
     }
     send_sasl_challenge(cx, next, "");

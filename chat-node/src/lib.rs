@@ -25,6 +25,7 @@ mod certificates;
 mod check;
 pub mod cli;
 mod config;
+mod file_times;
 mod files;
 mod stalls;
 mod startup;

@@ -163,7 +163,8 @@ pub struct Generation(pub u32);
 
 /// Computes the 64-bit FNV-1a hash of `bytes`.
 ///
-/// The hash decides which shard stores a channel or a user's messages, so it is part of the storage format.
+/// The hash decides which shard stores a channel or a user's messages, and snapshots contain it. It is therefore part
+/// of the storage format.
 pub fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)

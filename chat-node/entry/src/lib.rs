@@ -6,10 +6,11 @@
 //! about a command.
 //!
 //! - Entries: `entry.rs`, `command/mod.rs`, `log_properties.rs`.
-//! - Values in commands: `ids.rs`, `settings.rs`, `deletions.rs`, `conversation.rs`, `replay_budget.rs`,
-//!   `history_share.rs`, `shared_text.rs`.
+//! - Values in commands: `ids.rs`, `settings.rs`, `access.rs`, `deletions.rs`, `conversation.rs`,
+//!   `replay_budget.rs`, `history_share.rs`, `shared_text.rs`.
 //! - Exchanged with the log, but not stored in it: `hint.rs`, `leadership.rs`.
 
+pub mod access;
 pub mod command;
 pub mod conversation;
 pub mod deletions;

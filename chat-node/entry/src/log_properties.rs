@@ -35,9 +35,9 @@ impl Command {
 
     /// Returns whether the command must be committed even if the disk is full.
     ///
-    /// These are the commands that free space, register or drop a node, or clean up sessions, users and files.
-    /// They cannot fill the disk further without bound, because there is only a limited number of things to
-    /// clean up.
+    /// These are the commands that free space, apply settings, register or drop a node, or clean up sessions,
+    /// users and files. They cannot fill the disk further without bound, because there is only a limited number of
+    /// things to clean up.
     pub fn is_essential(&self) -> bool {
         match self {
             _ if self.may_free_space() => true,
@@ -45,6 +45,7 @@ impl Command {
             Self::Directory(command) => matches!(
                 command,
                 DirectoryCommand::RegisterNode { .. }
+                    | DirectoryCommand::SetAccessPolicy { .. }
                     | DirectoryCommand::Detach { .. }
                     | DirectoryCommand::DetachForRelocation { .. }
                     | DirectoryCommand::ConfirmToken { .. }

@@ -216,6 +216,10 @@ features! {
     AccountKicks = 8,
     /// Ranks in a channel [end with their source](../chat/permissions.md#when-a-right-ends), under all nicks of the account.
     AccountRanks = 8,
+
+    /// A node with [outdated settings or account files](../chat/permissions.md#while-the-nodes-files-differ) follows the
+    /// newest ones.
+    ReplicatedAccess = 9,
 }
 
 #[cfg(test)]

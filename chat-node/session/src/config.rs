@@ -1,16 +1,17 @@
 //! The settings of the session layer, and how they follow from the node's configuration.
 
-use std::collections::BTreeMap;
-
 use chat_protocol::{Folded, mode::parse_flood_limit};
-use chat_state::command::FloodLimit;
+use chat_state::{
+    access::{AccessPolicy, DeclaredModes, FileTime},
+    command::FloodLimit,
+};
 use contract::{
     account_names::configured_account,
     config::{ConnectionLimits, DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT, IdentityProvider, NodeConfig},
     push::Push,
 };
 
-use crate::sign_in_rules::SignInRules;
+use crate::sign_in_rules::compile_sign_in_rules;
 
 /// The node and room settings that a worker needs.
 #[derive(Clone, Debug)]
@@ -20,6 +21,10 @@ pub struct SessionConfig {
     pub worker: u16,
     /// The revision of the configuration file, if it has one.
     pub revision: Option<u64>,
+    /// When the configuration file last changed.
+    pub changed_at: FileTime,
+    /// The access policy in this node's configuration, which may be outdated. See `RoomView::access`.
+    pub access: AccessPolicy,
     pub server_name: String,
     pub network: String,
     /// The server version shown in numerics 002 and 004 and by VERSION, such as `chat-node-0.3.0`.
@@ -40,18 +45,8 @@ pub struct SessionConfig {
     pub password_iterations: u32,
     /// The discovery URL of the OpenID Connect provider whose tokens users can sign in with, if any.
     pub identity_provider: Option<String>,
-    /// The rules that decide which users of the identity provider may sign in, and which become operators.
-    pub sign_in_rules: SignInRules,
     /// The message for a client that sends credentials in plaintext, or `None` if the node accepts them.
     pub plaintext_rejection: Option<String>,
-    /// Whether users may register accounts.
-    pub account_registration: bool,
-    /// Whether clients must sign in to an account to connect.
-    pub account_required: bool,
-    /// The account whose password serves as the shared server password for guests.
-    pub guest_account: Option<String>,
-    /// How long a device stays signed in, in milliseconds. 0 disables the feature.
-    pub stay_signed_in_ms: u64,
     /// Whether direct messages to an offline account are stored for later delivery.
     pub offline_messages: bool,
     /// Whether a channel that an account creates is registered and kept, unless the client requests otherwise.
@@ -62,12 +57,6 @@ pub struct SessionConfig {
     pub file_host: Option<FileHost>,
     /// `None` if push notifications are off.
     pub push: Option<Push>,
-    /// Accounts whose owners may become server operators.
-    pub server_operators: Vec<String>,
-    /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.
-    pub channel_operators: BTreeMap<String, Vec<String>>,
-    /// The modes enforced on each configured channel, keyed by case-folded channel name.
-    pub channel_modes: BTreeMap<String, DeclaredModes>,
 }
 
 /// The settings for file uploads that are advertised to clients.
@@ -77,22 +66,15 @@ pub struct FileHost {
     pub max_file_bytes: u64,
 }
 
-/// The modes that the configuration enforces on a channel.
-#[derive(Clone, Debug, Default)]
-pub struct DeclaredModes {
-    pub letters: String,
-    pub key: Option<String>,
-    pub flood: Option<FloodLimit>,
-}
-
 impl SessionConfig {
-    /// Derives the settings of worker 0 from a valid configuration. `created` is empty, because this crate has no clock.
+    /// Derives the settings of worker 0 from a valid configuration. `created` and `changed_at` are unset,
+    /// because this crate has no clock.
     pub fn new(config: &NodeConfig, password_iterations: u32) -> Self {
-        let accounts =
-            |names: &[String]| -> Vec<String> { names.iter().map(|name| configured_account(name)).collect() };
         Self {
             worker: 0,
             revision: config.revision,
+            changed_at: FileTime::default(),
+            access: access_policy(config),
             server_name: config.server_name.clone(),
             network: config.network.clone(),
             version: concat!("chat-node-", env!("CARGO_PKG_VERSION")).to_owned(),
@@ -104,12 +86,7 @@ impl SessionConfig {
             reconnect_to: "*".to_owned(),
             password_iterations,
             identity_provider: config.accounts.oidc.as_ref().map(IdentityProvider::discovery_url),
-            sign_in_rules: SignInRules::from_config(config),
             plaintext_rejection: config.listeners.plaintext_rejection(),
-            account_registration: config.accounts.registration,
-            account_required: config.accounts.required,
-            guest_account: config.accounts.guests.as_deref().map(configured_account),
-            stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
             offline_messages: config.accounts.offline_messages,
             keep_channels: config.chat.keep_channels,
             registered_channels_per_account: (config.chat.limits.registered_channels_per_account)
@@ -121,19 +98,34 @@ impl SessionConfig {
                 })
             }),
             push: config.push.clone(),
-            server_operators: accounts(&config.accounts.operators),
-            channel_operators: (config.chat.channels.iter())
-                .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), accounts(&channel.operators)))
-                .collect(),
-            channel_modes: (config.chat.channels.iter())
-                .map(|channel| {
-                    let flood = channel.flood.as_ref().and_then(|flood| parse_flood_limit(flood));
-                    let flood = flood.map(|(messages, seconds)| FloodLimit { messages, seconds });
-                    let modes =
-                        DeclaredModes { letters: channel.modes.clone(), key: channel.key.clone(), flood };
-                    (Folded::new(&channel.name).as_str().to_owned(), modes)
-                })
-                .collect(),
         }
+    }
+}
+
+fn access_policy(config: &NodeConfig) -> AccessPolicy {
+    let accounts =
+        |names: &[String]| -> Vec<String> { names.iter().map(|name| configured_account(name)).collect() };
+    AccessPolicy {
+        account_registration: config.accounts.registration,
+        account_required: config.accounts.required,
+        has_account_files: config.accounts.directory.is_some(),
+        guest_account: config.accounts.guests.as_deref().map(configured_account),
+        stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
+        sign_in_rules: compile_sign_in_rules(config),
+        server_operators: accounts(&config.accounts.operators),
+        channel_operators: (config.chat.channels.iter())
+            .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), accounts(&channel.operators)))
+            .collect(),
+        channel_modes: (config.chat.channels.iter())
+            .map(|channel| {
+                let flood = channel.flood.as_ref().and_then(|flood| parse_flood_limit(flood));
+                let flood = flood.map(|(messages, seconds)| FloodLimit { messages, seconds });
+                let modes = DeclaredModes { letters: channel.modes.clone(), key: channel.key.clone(), flood };
+                (Folded::new(&channel.name).as_str().to_owned(), modes)
+            })
+            .collect(),
+        hook_channels: (config.hooks.iter())
+            .map(|hook| (hook.name.clone(), Folded::new(&hook.channel).as_str().to_owned()))
+            .collect(),
     }
 }

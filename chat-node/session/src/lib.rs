@@ -62,7 +62,7 @@ pub use background_jobs::{BackgroundJobs, DeletionRules, SettingsRevision};
 pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
 pub use commands::file_links::linked_files;
-pub use config::{DeclaredModes, FileHost, SessionConfig};
+pub use config::{FileHost, SessionConfig};
 pub use connection::job_owner::JobOwner;
 pub use display_names::DISPLAY_NAME_TAG;
 pub use files::{FileCommandError, FileCommandResult};
@@ -98,6 +98,6 @@ pub use sign_in::{
     pending_accounts::PENDING_ACCOUNT_TIMEOUT_MS,
     token_job::{ProviderUser, TokenJob, VerifiedToken},
 };
-pub use sign_in_rules::{SignInRules, UserAttribute};
+pub use sign_in_rules::{UserAttribute, compile_sign_in_rules};
 pub use types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, StrictTransport};
 pub use worker::{StopReason, Worker};

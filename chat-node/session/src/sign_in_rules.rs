@@ -1,10 +1,16 @@
-//! The configured rules for users of the identity provider, compiled into the facts (hashed claims) that each
+//! Compiles the configured rules for users of the identity provider into the facts (hashed claims) that each
 //! rule requires.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use chat_protocol::Folded;
-use chat_state::command::Fact;
+use chat_state::{
+    access::{ClaimRule, SignInRules},
+    command::Fact,
+};
 use contract::{
     config::NodeConfig,
     sign_in_rules::{DEFAULT_RECHECK_AFTER, SignInRule, normalize_domain},
@@ -55,98 +61,45 @@ fn is_case_insensitive(claim: &str, value: &str) -> bool {
     claim == "hd" || is_uuid || ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct Rule {
-    /// The conditions of the rule, all of which must hold. A condition holds if the user has at least one of
-    /// the hashed claims in its set.
-    conditions: Vec<BTreeSet<Fact>>,
-    pub(crate) excludes_strangers: bool,
+pub fn compile_sign_in_rules(config: &NodeConfig) -> Arc<SignInRules> {
+    let Some(provider) = &config.accounts.oidc else { return Arc::default() };
+    let compile_all = |rules: &[SignInRule]| -> Vec<ClaimRule> { rules.iter().map(compile_rule).collect() };
+    let claim_names = config.sign_in_rules().flat_map(|(_, rule)| &rule.claims).flat_map(BTreeMap::keys);
+    Arc::new(SignInRules {
+        issuer: provider.issuer.clone(),
+        client_id: provider.client_id.clone(),
+        previous_issuers: provider.previous_issuers.clone(),
+        username_claim: provider.username_claim.clone(),
+        id_claim: provider.id_claim.clone(),
+        links: provider.links.clone().unwrap_or_default(),
+        claim_names: claim_names.map(|name| name.trim().to_owned()).collect(),
+        allow: compile_all(provider.allow.as_deref().unwrap_or_default()),
+        server_operators: compile_all(&config.accounts.operator_rules),
+        channel_operators: (config.chat.channels.iter())
+            .map(|channel| {
+                (Folded::new(&channel.name).as_str().to_owned(), compile_all(&channel.operator_rules))
+            })
+            .collect(),
+        recheck_after_ms: provider.recheck_after.unwrap_or(DEFAULT_RECHECK_AFTER).as_millis(),
+    })
 }
 
-impl Rule {
-    fn compile_all(rules: &[SignInRule]) -> Vec<Self> {
-        rules.iter().map(Self::compile).collect()
+fn compile_rule(rule: &SignInRule) -> ClaimRule {
+    let mut conditions: Vec<BTreeSet<Fact>> = Vec::new();
+    if rule.requires_verified_email() {
+        conditions.push([UserAttribute::VerifiedEmail.to_fact()].into());
     }
-
-    fn compile(rule: &SignInRule) -> Self {
-        let mut conditions: Vec<BTreeSet<Fact>> = Vec::new();
-        if rule.requires_verified_email() {
-            conditions.push([UserAttribute::VerifiedEmail.to_fact()].into());
-        }
-        if let Some(domains) = &rule.domains {
-            conditions.push(
-                domains.iter().map(|text| UserAttribute::Domain(&normalize_domain(text)).to_fact()).collect(),
-            );
-        }
-        if let Some(emails) = &rule.emails {
-            conditions
-                .push(emails.iter().map(|email| UserAttribute::Email(email.trim()).to_fact()).collect());
-        }
-        for (name, values) in rule.claims.iter().flatten() {
-            let fact =
-                |value: &String| UserAttribute::Claim { name: name.trim(), value: value.trim() }.to_fact();
-            conditions.push(values.iter().map(fact).collect());
-        }
-        Self { conditions, excludes_strangers: rule.is_restrictive() }
+    if let Some(domains) = &rule.domains {
+        conditions.push(
+            domains.iter().map(|text| UserAttribute::Domain(&normalize_domain(text)).to_fact()).collect(),
+        );
     }
-
-    pub(crate) fn is_met_by(&self, facts: &BTreeSet<Fact>) -> bool {
-        self.conditions.iter().all(|any| facts.iter().any(|fact| any.contains(fact)))
+    if let Some(emails) = &rule.emails {
+        conditions.push(emails.iter().map(|email| UserAttribute::Email(email.trim()).to_fact()).collect());
     }
-}
-
-/// The rules that decide which users of the identity provider may sign in, and which are operators.
-///
-/// The default value has no rules: it admits every user and grants no operator rights.
-#[derive(Clone, Debug, Default)]
-pub struct SignInRules {
-    pub(crate) allow: Vec<Rule>,
-    pub(crate) server_operators: Vec<Rule>,
-    /// Rules that grant channel operator status, keyed by case-folded channel name.
-    pub(crate) channel_operators: BTreeMap<String, Vec<Rule>>,
-    /// The case-folded account names that `accounts.oidc.links` assigns to users of the identity provider.
-    pub(crate) linked_accounts: BTreeSet<Folded>,
-    /// How long the claims from a sign-in stay valid before the user must present a new token, in
-    /// milliseconds.
-    pub(crate) recheck_after_ms: u64,
-}
-
-impl SignInRules {
-    pub fn from_config(config: &NodeConfig) -> Self {
-        let Some(provider) = &config.accounts.oidc else { return Self::default() };
-        Self {
-            allow: Rule::compile_all(provider.allow.as_deref().unwrap_or_default()),
-            server_operators: Rule::compile_all(&config.accounts.operator_rules),
-            channel_operators: (config.chat.channels.iter())
-                .map(|channel| {
-                    (
-                        Folded::new(&channel.name).as_str().to_owned(),
-                        Rule::compile_all(&channel.operator_rules),
-                    )
-                })
-                .collect(),
-            linked_accounts: provider.links.iter().flatten().map(|(name, _)| Folded::new(name)).collect(),
-            recheck_after_ms: provider.recheck_after.unwrap_or(DEFAULT_RECHECK_AFTER).as_millis(),
-        }
+    for (name, values) in rule.claims.iter().flatten() {
+        let fact = |value: &String| UserAttribute::Claim { name: name.trim(), value: value.trim() }.to_fact();
+        conditions.push(values.iter().map(fact).collect());
     }
-
-    /// Returns whether a user whose token has the given hashed claims may sign in.
-    pub fn admits(&self, facts: &BTreeSet<Fact>) -> bool {
-        self.allow.is_empty() || self.allow.iter().any(|rule| rule.is_met_by(facts))
-    }
-
-    /// Returns whether the hashed claims in `facts` match an allow rule for specific domains, email addresses
-    /// or claims.
-    ///
-    /// Rules that admit anyone with a verified email address are ignored.
-    pub(crate) fn matches_restrictive_rule(&self, facts: &BTreeSet<Fact>) -> bool {
-        self.allow.iter().any(|rule| rule.excludes_strangers && rule.is_met_by(facts))
-    }
-
-    /// Returns all hashed claims that any rule refers to.
-    pub fn referenced_facts(&self) -> BTreeSet<Fact> {
-        let rules =
-            self.allow.iter().chain(&self.server_operators).chain(self.channel_operators.values().flatten());
-        rules.flat_map(|rule| &rule.conditions).flatten().copied().collect()
-    }
+    ClaimRule { conditions, excludes_strangers: rule.is_restrictive() }
 }

@@ -11,8 +11,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use chat_state::access::FileTime;
+use contract::config::NodeConfig;
+
 use crate::{
-    accounts::managed_accounts::{AccountsScan, DirectoryChecksum, UnhashedPassword, visit_account_files},
+    accounts::managed_accounts::{
+        AccountsScan, DirectoryChecksum, ScanTimes, UnhashedPassword, visit_account_files,
+    },
+    file_times,
     memory::reserve::MemoryReserve,
 };
 
@@ -27,20 +33,16 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 
 /// Spawns a thread that watches the accounts directory. It calls `publish` with an initial scan, and with another scan
 /// after every change.
-///
-/// `network` is the IRC network name. It is part of the password salt, so that the same password has
-/// different hashes in different rooms.
 pub(crate) fn watch(
-    directory: Option<PathBuf>,
-    network: String,
+    config: &NodeConfig,
     reserve: Arc<MemoryReserve>,
     mut publish: impl FnMut(Arc<AccountsScan>) + Send + 'static,
 ) -> io::Result<()> {
-    let Some(directory) = directory else {
+    let Some(directory) = config.accounts.directory.clone() else {
         publish(Arc::default());
         return Ok(());
     };
-    let mut watcher = Watcher::new(directory, network);
+    let mut watcher = Watcher::new(directory, config.network.clone(), file_times::minimum_at_start(config));
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {
         loop {
             reserve.use_for_account_scan(|| {
@@ -61,7 +63,10 @@ pub(crate) fn watch(
 
 struct Watcher {
     directory: PathBuf,
+    /// The IRC network name. It is part of the password salt, so that the same password has different hashes in different
+    /// rooms.
     network: String,
+    minimum_time: FileTime,
     /// The checksum of the files in `scan`, or `None` before the first scan. Changes are detected by checksum, because
     /// a copy of up to 100,000 files would use too much memory.
     checksum: Option<Result<DirectoryChecksum, String>>,
@@ -71,10 +76,11 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn new(directory: PathBuf, network: String) -> Self {
+    fn new(directory: PathBuf, network: String, minimum_time: FileTime) -> Self {
         Self {
             directory,
             network,
+            minimum_time,
             checksum: None,
             scan: Arc::default(),
             unhashed: Vec::new(),
@@ -97,7 +103,12 @@ impl Watcher {
             }
             polled_checksum = checksum;
         };
-        let (scan, unhashed) = AccountsScan::new(files, &self.scan);
+        let times = ScanTimes {
+            directory: polled_checksum.as_ref().map(|checksum| checksum.changed_at).unwrap_or_default(),
+            minimum: self.minimum_time,
+            now: file_times::now(),
+        };
+        let (scan, unhashed) = AccountsScan::new(files, &self.scan, times);
         scan.log(&self.directory);
         let file_count = polled_checksum.as_ref().map_or(0, |checksum| checksum.file_count);
         self.poll_interval = MIN_POLL_INTERVAL.max(POLL_INTERVAL_PER_FILE * file_count);
@@ -133,7 +144,7 @@ mod tests {
         for name in ["ann", "bob", "cy"] {
             fs::write(dir.path().join(name), "correct-horse").expect("written");
         }
-        let mut watcher = Watcher::new(dir.path().into(), "chat".into());
+        let mut watcher = Watcher::new(dir.path().into(), "chat".into(), FileTime::default());
         let hashed = |watcher: &Watcher| {
             let entries = watcher.scan.entries().expect("a directory");
             ["ann", "bob", "cy"].map(|name| entries.get(name).map(|entry| entry.credentials().is_some()))
@@ -148,5 +159,34 @@ mod tests {
         fs::write(dir.path().join("bob"), "battery-staple").expect("written");
         assert!(watcher.poll());
         assert_eq!(hashed(&watcher), [None, Some(false), Some(true)]);
+    }
+
+    #[test]
+    fn a_change_makes_only_its_own_file_newer() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in ["ann", "bob", "cy"] {
+            fs::write(dir.path().join(name), "correct-horse").expect("written");
+        }
+        let start = || {
+            let mut watcher = Watcher::new(dir.path().into(), "chat".into(), FileTime::default());
+            assert!(watcher.poll());
+            watcher
+        };
+        let times = |watcher: &Watcher| {
+            let entries = watcher.scan.entries().expect("a directory");
+            let of_entry = |name| entries.get(name).expect("an entry").changed_at;
+            [of_entry("ann"), of_entry("bob"), entries.last_removal_at()]
+        };
+        let mut watcher = start();
+        let before = times(&watcher);
+        assert_eq!(times(&start()), before, "a restart changes nothing");
+
+        // Writing the same password again is how an administrator confirms a file.
+        fs::write(dir.path().join("bob"), "correct-horse").expect("written");
+        fs::write(dir.path().join("cy"), "").expect("written");
+        assert!(watcher.poll());
+        for after in [times(&watcher), times(&start())] {
+            assert_eq!([0, 1, 2].map(|index| after[index] > before[index]), [false, true, true]);
+        }
     }
 }

@@ -16,6 +16,7 @@ use chat_features::Feature;
 use chat_protocol::{Folded, casemap, name};
 use chat_session::{ManagedEntries, ManagedEntry, derive_nick, derive_password_keys, derive_salt};
 use chat_state::{
+    access::FileTime,
     command::{Fingerprint, PasswordKeys},
     directory::Directory,
 };
@@ -25,7 +26,7 @@ use contract::{
     status::{EntryProblem, ManagedAccountsStatus},
 };
 
-use crate::{accounts::scram_hash, worker::password_hasher::PBKDF2_ITERATIONS};
+use crate::{accounts::scram_hash, file_times, worker::password_hasher::PBKDF2_ITERATIONS};
 
 /// Maximum number of invalid account files listed in the status and in log messages.
 const MAX_LISTED_PROBLEMS: usize = 20;
@@ -55,6 +56,19 @@ pub(super) struct AccountFile {
     contents: FileContents,
     /// A checksum of the name and the contents.
     checksum: u64,
+    changed_at: FileTime,
+}
+
+/// The times from which a scan derives when each account was changed or removed.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ScanTimes {
+    /// When the directory last changed.
+    pub(super) directory: FileTime,
+    /// The time that counts for all files which are older.
+    pub(super) minimum: FileTime,
+    /// The time that counts for a change since the previous scan. The file itself can be older, for example after a
+    /// symlink to the directory was switched back.
+    pub(super) now: FileTime,
 }
 
 /// The contents of the accounts directory.
@@ -72,13 +86,10 @@ pub(crate) struct AccountFiles {
 }
 
 impl AccountFiles {
-    /// Returns the password hash of `file` if this scan found the same file, and has hashed its password.
-    fn password_of(&self, file: &AccountFile) -> Option<PasswordKeys> {
-        let index = self
-            .entries
-            .index_of(&account_name(&file.name))
-            .filter(|index| self.checksums[*index] == file.checksum)?;
-        self.entries.all()[index].credentials()?.password
+    /// Returns the entry of `file` if this scan found the same contents.
+    fn unchanged_entry(&self, file: &AccountFile) -> Option<&ManagedEntry> {
+        let index = self.entries.index_of(&account_name(&file.name))?;
+        (self.checksums[index] == file.checksum).then(|| &self.entries.all()[index])
     }
 }
 
@@ -119,11 +130,12 @@ impl AccountsScan {
     pub(super) fn new(
         files: Result<Vec<AccountFile>, String>,
         previous: &Self,
+        times: ScanTimes,
     ) -> (Self, Vec<UnhashedPassword>) {
         let previous = if let Self::Read(files) = previous { Some(files) } else { None };
         let mut unhashed = Vec::new();
         let scan = match files {
-            Ok(files) => Self::Read(build_accounts(files, previous, &mut unhashed)),
+            Ok(files) => Self::Read(build_accounts(files, previous, times, &mut unhashed)),
             Err(error) => Self::Unreadable(error),
         };
         (scan, unhashed)
@@ -243,10 +255,12 @@ enum CredentialLine {
     Certificate(Fingerprint),
 }
 
-/// A checksum of the names and contents of all account files. It does not depend on the order of the files.
+/// A checksum of the names, contents and times of all account files. It does not depend on the order of the files.
 #[derive(Default, PartialEq)]
 pub(super) struct DirectoryChecksum {
     pub(super) file_count: u32,
+    /// When the directory itself last changed.
+    pub(super) changed_at: FileTime,
     hash_sum: u64,
 }
 
@@ -256,19 +270,22 @@ pub(super) fn visit_account_files(
     directory: &Path,
     mut visit: impl FnMut(AccountFile),
 ) -> Result<DirectoryChecksum, String> {
-    let mut checksum = DirectoryChecksum::default();
+    // Times are read before contents, so that old contents never get a new time.
+    let mut checksum =
+        DirectoryChecksum { changed_at: file_times::changed_at(directory), ..DirectoryChecksum::default() };
     for entry in fs::read_dir(directory).map_err(|error| error.to_string())? {
         let entry = entry.map_err(|error| error.to_string())?;
         let account = entry.file_name().to_string_lossy().into_owned();
         if account.starts_with('.') {
             continue;
         }
+        let changed_at = file_times::changed_at(&entry.path());
         let bytes = read_account_file(&account, &entry.path());
         let mut hasher = DefaultHasher::new();
         (&account, &bytes).hash(&mut hasher);
-        checksum.hash_sum = checksum.hash_sum.wrapping_add(hasher.finish());
+        checksum.hash_sum = checksum.hash_sum.wrapping_add(hasher.finish()).wrapping_add(changed_at.0);
         checksum.file_count += 1;
-        visit(AccountFile { name: account, contents: bytes, checksum: hasher.finish() });
+        visit(AccountFile { name: account, contents: bytes, checksum: hasher.finish(), changed_at });
     }
     Ok(checksum)
 }
@@ -278,6 +295,7 @@ pub(super) fn visit_account_files(
 fn build_accounts(
     mut files: Vec<AccountFile>,
     previous: Option<&AccountFiles>,
+    times: ScanTimes,
     unhashed: &mut Vec<UnhashedPassword>,
 ) -> AccountFiles {
     files.sort_by_cached_key(|file| Folded::new(&account_name(&file.name)));
@@ -285,11 +303,13 @@ fn build_accounts(
     let mut entries = Vec::with_capacity(files.len());
     let mut checksums = Vec::with_capacity(files.len());
     let mut errors = BTreeMap::new();
+    let mut last_removal_at = times.directory.max(times.minimum);
     for file in files {
         let account = account_name(&file.name);
-        let entry = match file.credential_lines() {
+        let unchanged = previous.and_then(|previous| previous.unchanged_entry(&file));
+        let mut entry = match file.credential_lines() {
             Ok(lines) => {
-                let known_password = previous.and_then(|previous| previous.password_of(&file));
+                let known_password = unchanged.and_then(|entry| entry.credentials()?.password);
                 let (entry, password) = build_entry(&account, lines, known_password);
                 unhashed.extend(
                     password.map(|password| UnhashedPassword { entry_index: entries.len(), password }),
@@ -300,15 +320,29 @@ fn build_accounts(
                 let has_entry = matches!(error, AccountFileError::Unreadable(_));
                 errors.insert(file.name.clone(), error);
                 if !has_entry {
+                    last_removal_at = last_removal_at.max(file.changed_at);
                     continue;
                 }
                 ManagedEntry::unusable(&account)
             }
         };
+        let minimum_time = match (unchanged, previous) {
+            (Some(unchanged), _) => unchanged.changed_at,
+            (None, Some(_)) => times.now,
+            (None, None) => times.minimum,
+        };
+        entry.changed_at = file.changed_at.max(minimum_time);
         entries.push(entry);
         checksums.push(file.checksum);
     }
-    let entries = ManagedEntries::from_sorted(entries);
+    if let Some(previous) = previous {
+        let retained_count =
+            entries.iter().filter(|entry| previous.entries.get(&entry.name).is_some()).count();
+        let has_removals = retained_count < previous.entries.all().len();
+        last_removal_at =
+            last_removal_at.max(if has_removals { times.now } else { previous.entries.last_removal_at() });
+    }
+    let entries = ManagedEntries::from_sorted(entries, last_removal_at);
     let usable_count = u32::try_from(entries.usable().count()).unwrap_or(u32::MAX);
     let longest_name_bytes = entries.usable().map(|entry| entry.name.len()).max().unwrap_or_default();
     AccountFiles { entries, checksums, errors, usable_count, longest_name_bytes }
@@ -475,7 +509,7 @@ mod tests {
         fs::create_dir(dir.path().join("fay")).expect("created");
         let mut files = Vec::new();
         visit_account_files(dir.path(), |file| files.push(file)).expect("a directory");
-        let (reading, _) = AccountsScan::new(Ok(files), &AccountsScan::default());
+        let (reading, _) = AccountsScan::new(Ok(files), &AccountsScan::default(), ScanTimes::default());
         let entries = reading.entries().expect("a directory");
         // `None` means that the account has no entry.
         let has_credentials = |name| entries.get(name).map(ManagedEntry::is_usable);
@@ -493,7 +527,7 @@ mod tests {
         }
         let mut files = Vec::new();
         visit_account_files(dir.path(), |file| files.push(file)).expect("a directory");
-        let (reading, _) = AccountsScan::new(Ok(files), &AccountsScan::default());
+        let (reading, _) = AccountsScan::new(Ok(files), &AccountsScan::default(), ScanTimes::default());
         let entries = reading.entries().expect("a directory");
         let usable: Vec<_> =
             entries.usable().map(|entry| (&*entry.name, entry.derived_from.as_deref())).collect();

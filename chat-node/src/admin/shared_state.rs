@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use crate::{
     admin::{damaged_history, measured_disk::FlushHistogram, room_state_summary::StateSummary},
     certificates::Certificates,
+    file_times,
     files::FileService,
     hooks::Hooks,
     listeners::admission::Admission,
@@ -148,7 +149,8 @@ impl SharedState {
             cluster.set_split_options(settings::split_options(log));
         }
         damaged_history::apply_confirmations(&self.segments, &config);
-        self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
+        let changed_at = file_times::now();
+        self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config), changed_at));
         tracing::info!(revision = config.revision, "reloaded the changed configuration file");
         self.config.send_replace(config);
         self.notify_watchers();

@@ -2,11 +2,13 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use chat_state::access::FileTime;
 use contract::config::NodeConfig;
 use serde_json::Value;
 use tokio::time::{self, MissedTickBehavior};
 
 use super::{Overrides, from_text, read_file};
+use crate::file_times;
 
 /// Interval between reads of the configuration file.
 ///
@@ -15,6 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct FileWatch {
     path: Option<PathBuf>,
+    /// When the file last changed before the node started.
+    initial_time: FileTime,
     overrides: Overrides,
     /// The file's contents, or the read error, at the latest poll.
     last_read: Option<Result<String, String>>,
@@ -25,7 +29,14 @@ pub(crate) struct FileWatch {
 impl FileWatch {
     pub(crate) fn new(path: Option<PathBuf>, overrides: Overrides) -> Self {
         // Only regular files are watched, because a pipe can be read only once.
-        Self { path: path.filter(|path| path.is_file()), overrides, last_read: None, is_handled: false }
+        let path = path.filter(|path| path.is_file());
+        let initial_time = path.as_deref().map_or_else(file_times::now, file_times::changed_at);
+        Self { path, initial_time, overrides, last_read: None, is_handled: false }
+    }
+
+    /// Returns the time of the configuration with which the node starts.
+    pub(crate) fn initial_time(&self, config: &NodeConfig) -> FileTime {
+        self.initial_time.max(file_times::minimum_at_start(config))
     }
 
     /// Waits until the file contains a new configuration that can replace `current` without a restart.

@@ -53,7 +53,10 @@ impl Authenticator {
                 HttpCredentials::Password { account, keys: keys.ok_or_else(RequestError::shutting_down)? }
             }
             "bearer" => {
-                let user = self.token_verifier.authenticate(owner, value).await.ok_or_else(no_credentials)?;
+                let rules = workers.call(|worker, _| Arc::clone(&worker.access_policy().sign_in_rules)).await;
+                let rules = rules.ok_or_else(RequestError::shutting_down)?;
+                let user =
+                    self.token_verifier.authenticate(owner, rules, value).await.ok_or_else(no_credentials)?;
                 if user.is_err() {
                     audit::record_failed_sign_in(address, "upload", "invalid-token");
                 }

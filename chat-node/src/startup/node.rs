@@ -15,6 +15,7 @@ use chat_log::{
 };
 use chat_raft::admin::control::Control;
 use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};
+use chat_state::access::FileTime;
 use contract::config::{LogConfig, NodeConfig};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -179,7 +180,16 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
             () = stop_signals.next() => return Ok(None),
         };
         let strict_transport = strict_transport(config, &addresses);
-        let node = Node::start(config, strict_transport, opened, certificates, &clock, flushes, &notices)?;
+        let changed_at = file_watch.initial_time(config);
+        let node = Node::start(
+            (config, changed_at),
+            strict_transport,
+            opened,
+            certificates,
+            &clock,
+            flushes,
+            &notices,
+        )?;
         drop(notices);
         tokio::spawn(force_snapshots_on(snapshot_signal, Arc::clone(&node.shared_state.worker_pool)));
         let bound_listeners = BoundListeners { listeners, admin_listeners, addresses };
@@ -257,7 +267,7 @@ struct Node {
 impl Node {
     /// Starts the workers, the snapshot writer and the other background threads for an opened log.
     fn start(
-        config: &NodeConfig,
+        (config, changed_at): (&NodeConfig, FileTime),
         strict_transport: StrictTransport,
         opened: OpenLog,
         certificates: Certificates,
@@ -341,7 +351,7 @@ impl Node {
                     let _ = caught_up.send(Notification::CaughtUp);
                 })),
             };
-            let session = session_config(config, index, clock);
+            let session = session_config(config, changed_at, index, clock);
             let run = move || {
                 let RestoredState { directory, channels } =
                     start.into_state().map_err(|error| error.to_string())?;
@@ -541,7 +551,7 @@ fn watch_managed_accounts(
     notices: &NotificationSender,
 ) -> std::io::Result<()> {
     let (worker_pool, notices) = (Arc::clone(&shared_state.worker_pool), notices.clone());
-    account_watcher::watch(config.accounts.directory.clone(), config.network.clone(), reserve, move |scan| {
+    account_watcher::watch(config, reserve, move |scan| {
         worker_pool.broadcast(|| WorkerCommand::AccountsScanned(Arc::clone(&scan)));
         // The receiver exists as long as the process.
         let _ = notices.send(Notification::AccountsScanned);

@@ -5,13 +5,20 @@ use std::num::NonZeroU16;
 use chat_log::clock::{Clock, SystemClock};
 use chat_protocol::UnixMillis;
 use chat_session::{SessionConfig, StrictTransport};
+use chat_state::access::FileTime;
 use contract::{config::NodeConfig, duration::Span};
 
 use crate::{listeners::ListenerAddresses, worker::password_hasher::PBKDF2_ITERATIONS};
 
-pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClock) -> SessionConfig {
+/// `changed_at` is the time at which the configuration file last changed.
+pub(crate) fn session_config(
+    config: &NodeConfig,
+    changed_at: FileTime,
+    worker: u16,
+    clock: &SystemClock,
+) -> SessionConfig {
     let created = UnixMillis(clock.now_ms()).to_string();
-    SessionConfig { worker, created, ..SessionConfig::new(config, PBKDF2_ITERATIONS) }
+    SessionConfig { worker, changed_at, created, ..SessionConfig::new(config, PBKDF2_ITERATIONS) }
 }
 
 /// Returns the IRCv3 Strict Transport Security (STS) policy to advertise to clients.

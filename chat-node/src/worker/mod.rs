@@ -48,7 +48,7 @@ use chat_log::{
     subscriber::Subscriber,
 };
 use chat_session::{AcceptQueue, CloseCode, ConnectionId, MemoryPressure, Now, StopReason, Worker};
-use chat_state::{channels::ChannelShard, ids::ShardId};
+use chat_state::{access::FileTime, channels::ChannelShard, ids::ShardId};
 use mio::{Events, Poll, Token};
 
 use crate::{
@@ -341,8 +341,13 @@ impl WorkerThread {
         Ok(LoopControl::Continue)
     }
 
-    fn reconfigure(&mut self, config: &contract::config::NodeConfig, now: Now) {
-        self.core.reconfigure(crate::startup::session_config::session_config(config, 0, &self.setup.clock));
+    fn reconfigure(&mut self, config: &contract::config::NodeConfig, changed_at: FileTime, now: Now) {
+        self.core.reconfigure(crate::startup::session_config::session_config(
+            config,
+            changed_at,
+            0,
+            &self.setup.clock,
+        ));
         if let Some(job_runner) = &mut self.setup.job_runner {
             job_runner.reconfigure(config, now);
         }
@@ -377,7 +382,7 @@ impl WorkerThread {
                     self.hook_posts.post(&mut self.core, request, now);
                 }
                 WorkerCommand::PostHookMessage(request) => request.reject("the room's log is overloaded"),
-                WorkerCommand::Reconfigure(config) => self.reconfigure(&config, now),
+                WorkerCommand::Reconfigure(config, changed_at) => self.reconfigure(&config, changed_at, now),
                 WorkerCommand::AccountsScanned(scan) => {
                     self.core.set_managed_accounts(scan.entries());
                     if let Some(job_runner) = &mut self.setup.job_runner {

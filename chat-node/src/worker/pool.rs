@@ -14,7 +14,7 @@ use chat_backup::archive::RoomSnapshot;
 use chat_session::{
     FileCommandError, FileCommandResult, Framing, HashedPassword, Now, VerifiedToken, Worker,
 };
-use chat_state::command::FileCommand;
+use chat_state::{access::FileTime, command::FileCommand};
 use rustls::ServerConnection;
 use tokio::sync::oneshot;
 
@@ -78,7 +78,7 @@ pub(crate) enum WorkerCommand {
     /// Posts the message of an incoming webhook.
     PostHookMessage(HookRequest),
     /// Applies a reloaded configuration file.
-    Reconfigure(Arc<contract::config::NodeConfig>),
+    Reconfigure(Arc<contract::config::NodeConfig>, FileTime),
     /// Delivers a new scan of the files of managed accounts.
     AccountsScanned(Arc<AccountsScan>),
     /// Proposes a change to the list of uploaded files.

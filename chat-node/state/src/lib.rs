@@ -40,4 +40,4 @@ pub mod snapshot;
 pub mod visits;
 
 use chat_entry::shared_text;
-pub use chat_entry::{command, entry, hint, history_share, ids, leadership, planted_bug, settings};
+pub use chat_entry::{access, command, entry, hint, history_share, ids, leadership, planted_bug, settings};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chat_features::FeatureLevel;
 use chat_state::{
+    access::{AccessPolicy, ClaimRule, DeclaredModes, FileTime, PolicyVersion, SignInRules},
     channels::history::{self, ConversationKey},
     command::{
         AccountId, ActingAccount, AttachSession, Attestation, AttestedUser, Attribution, ChannelAccount,
@@ -226,7 +227,48 @@ fn directory_commands() -> Vec<DirectoryCommand> {
             host_key: None,
             open: Box::new(open),
         },
+        DirectoryCommand::SetAccessPolicy {
+            version: PolicyVersion { revision: 1, changed_at: FileTime(2) },
+            policy: Arc::new(access_policy()),
+        },
+        DirectoryCommand::ApplyAccountFile {
+            account: "ann".into(),
+            credentials: None,
+            changed_at: FileTime(2),
+        },
     ]
+}
+
+fn access_policy() -> AccessPolicy {
+    let rules =
+        |fact| vec![ClaimRule { conditions: vec![[Fact([fact; 32])].into()], excludes_strangers: true }];
+    let sign_in_rules = SignInRules {
+        issuer: "https://a".into(),
+        client_id: "chat".into(),
+        previous_issuers: vec!["https://b".into()],
+        username_claim: "name".into(),
+        id_claim: Some("oid".into()),
+        links: [("ann".into(), "1".into())].into(),
+        claim_names: ["groups".into()].into(),
+        allow: rules(1),
+        server_operators: rules(2),
+        channel_operators: [("#lounge".into(), rules(3))].into(),
+        recheck_after_ms: 4,
+    };
+    let flood = Some(FloodLimit { messages: 5, seconds: 6 });
+    let modes = DeclaredModes { letters: "i".into(), key: Some("key".into()), flood };
+    AccessPolicy {
+        account_registration: false,
+        account_required: true,
+        has_account_files: false,
+        guest_account: Some("everybody".into()),
+        stay_signed_in_ms: 7,
+        sign_in_rules: Arc::new(sign_in_rules),
+        server_operators: vec!["ann".into()],
+        channel_operators: [("#lounge".into(), vec!["ben".into()])].into(),
+        channel_modes: [("#lounge".into(), modes)].into(),
+        hook_channels: [("alerts".into(), "#lounge".into())].into(),
+    }
 }
 
 fn add_push_samples(list: &mut SampleList) {

@@ -36,6 +36,7 @@ mod messaging;
 mod no_space;
 mod node;
 mod operator_reserve;
+mod outdated_files;
 mod persistent_data;
 mod pki;
 mod plaintext_passwords;

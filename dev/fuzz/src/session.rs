@@ -143,7 +143,7 @@ impl FuzzRoom {
         let limits = ConnectionLimits { command_burst, ..ConnectionLimits::default() };
         let mut room = Room::new(2, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
             config.identity_provider = Some("https://id.invalid".into());
-            config.server_operators = vec!["ann".into()];
+            config.access.server_operators = vec!["ann".into()];
         });
         room.manage_account("ann", Some(PASSWORD));
         Self { room, clients: BTreeMap::new(), resume_tokens: BTreeMap::new() }

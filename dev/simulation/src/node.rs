@@ -8,6 +8,7 @@ use chat_history::{HistoryError, RecoveryPoint, RestoredState};
 use chat_log::log::Request;
 use chat_session::{BackgroundJobs, DeletionRules, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
+    access::AccessPolicy,
     command::{Command, DirectoryCommand},
     ids::{Incarnation, Index, MemberId, ShardId},
     replay_buffer::ReplayBudget,
@@ -616,6 +617,7 @@ fn worker_config(plan: &Plan, worker: u16) -> SessionConfig {
 }
 
 pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
+    let defaults = SessionConfig::new(&NodeConfig::default(), 1);
     SessionConfig {
         worker,
         server_name: "simulated.example".to_owned(),
@@ -623,7 +625,7 @@ pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
         version: "chat-node-simulated".to_owned(),
         created: "at the beginning".to_owned(),
         shards,
-        stay_signed_in_ms: 0,
-        ..SessionConfig::new(&NodeConfig::default(), 1)
+        access: AccessPolicy { stay_signed_in_ms: 0, ..defaults.access },
+        ..defaults
     }
 }

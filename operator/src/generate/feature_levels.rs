@@ -21,7 +21,7 @@ the lower levels.
 
 /// The first release that supports each level, starting at level 2.
 const FIRST_RELEASES: [&str; FeatureLevel::SUPPORTED.0 as usize - 1] =
-    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
+    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"];
 
 pub(super) fn reference_page() -> String {
     let mut page = INTRODUCTION.to_owned();

@@ -41,6 +41,7 @@ pub use self::{
     push::{PushCommand, PushTarget, VapidKey},
 };
 use crate::{
+    access::{AccessPolicy, FileTime, PolicyVersion},
     deletions::{Deletion, GracePeriod},
     history_share::HistoryShare,
     ids::{AccountNumber, Generation, Incarnation, Lineage, MemberId, Position, SessionId, ShardId, UserId},
@@ -398,6 +399,18 @@ pub enum DirectoryCommand {
         host_key: Option<HostKey>,
         open: Box<OpenSession>,
     },
+    /// Replaces the access policy if `version` supersedes the stored version.
+    SetAccessPolicy {
+        version: PolicyVersion,
+        policy: Arc<AccessPolicy>,
+    },
+    /// Replaces `ManageAccount`. `changed_at` is the time at which the account's file was written or removed on the
+    /// proposing node. The command has no effect if the account reflects a later change.
+    ApplyAccountFile {
+        account: String,
+        credentials: Option<Credentials>,
+        changed_at: FileTime,
+    },
 }
 
 impl DirectoryCommand {
@@ -471,6 +484,7 @@ impl DirectoryCommand {
             Self::Push(_) => Some(Feature::Push),
             Self::SetSuspended { .. } => Some(Feature::Suspension),
             Self::OpenWithSharedPassword { .. } => Some(Feature::AccessRevocation),
+            Self::SetAccessPolicy { .. } | Self::ApplyAccountFile { .. } => Some(Feature::ReplicatedAccess),
             Self::SignOutAllUsers => Some(Feature::SignOutAllUsers),
             Self::Disconnect { .. } => Some(Feature::QuitCauses),
             Self::SetMemoryShortage(_) => Some(Feature::MemoryShortages),

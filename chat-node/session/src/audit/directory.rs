@@ -63,7 +63,7 @@ fn describe_action(
         }
         DirectoryAction::Expire { session, .. } => AuditEvent::new(AuditAction::ExpireSession)
             .with_target(account_name(room, directory.session(session)?.user)?),
-        DirectoryAction::ManageAccount { account, credentials } => {
+        DirectoryAction::ManageAccount { account, credentials, .. } => {
             let is_lock = credentials.is_none_or(|credentials| *credentials == Credentials::default());
             AuditEvent::new(if is_lock { AuditAction::LockAccount } else { AuditAction::ManageAccount })
                 .with_target(account)
@@ -86,6 +86,7 @@ fn describe_action(
         | DirectoryAction::CloseAbsentUser { .. }
         | DirectoryAction::AnnounceAway { .. }
         | DirectoryAction::SetFaultTolerance { .. }
+        | DirectoryAction::SetAccessPolicy { .. }
         | DirectoryAction::ForgetAccount { .. }
         | DirectoryAction::ConfirmErasure { .. }
         | DirectoryAction::SetMemoryShortage(_)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chat_protocol::mode::Flag;
 use chat_state::{
+    access::DeclaredModes,
     channels::{ChannelShard, action::ServerAction},
     command::{ChannelFlag, Command, CommonCommand},
     history_share::HistoryShare,
@@ -12,7 +13,6 @@ use chat_state::{
 
 use crate::{
     background_jobs::requests::{Job, JobRequests},
-    config::DeclaredModes,
     lines::channel_flag,
     room::RoomView,
 };
@@ -23,7 +23,7 @@ pub(super) fn set_declared_modes(room: &RoomView, shard: &ChannelShard, job_requ
     if !room.offers_accounts() {
         return;
     }
-    for (name, DeclaredModes { letters, key, flood }) in &room.config.channel_modes {
+    for (name, DeclaredModes { letters, key, flood }) in &room.access().channel_modes {
         let Some(channel) = shard.channel_by_name(name) else { continue };
         let flags = letters.chars().filter_map(Flag::from_letter).map(channel_flag);
         let missing: Vec<ChannelFlag> =

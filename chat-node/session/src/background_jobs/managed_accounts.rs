@@ -1,8 +1,12 @@
 //! Keeps the managed accounts in the log in sync with the account files that this node has read.
+//!
+//! For each account, the latest change to its file wins, on whichever node it was made. This node therefore skips the
+//! accounts for which the log reflects a later change.
 
 use chat_features::Feature;
 use chat_state::{
-    command::{Command, Credentials, DirectoryCommand},
+    access::FileTime,
+    command::{Command, Credentials},
     directory::Directory,
     ids::ShardId,
 };
@@ -18,21 +22,25 @@ const SECRET_PROPAGATION_MS: u64 = 180_000;
 /// Maximum number of account changes that are proposed per tick. Limits the memory used by queued requests.
 const MAX_CHANGES_PER_RUN: usize = 10_000;
 
-/// An account name, and the credentials to propose for it. `None` locks the account.
-type AccountChange = (String, Option<Credentials>);
+struct AccountChange {
+    account: String,
+    /// `None` locks the account.
+    credentials: Option<Credentials>,
+    changed_at: FileTime,
+}
 
 #[derive(Default)]
 pub(super) struct ManagedAccounts {
     /// The configured accounts. `None` while the account files are unreadable.
     entries: Option<ManagedEntries>,
+    /// An empty list, which replaces `entries` while the access policy has no account files.
+    no_entries: ManagedEntries,
     /// The settings under which `entries` is synchronised, or `None` before the first run.
-    ///
-    /// An account is synchronised again only if these settings change. Otherwise this node could undo the changes of
-    /// a node that has read newer account files.
     sync_settings: Option<SyncSettings>,
-    /// When this node first saw accounts that are locked in the log although they are still configured, in
-    /// monotonic milliseconds.
-    stale_locks_since_ms: Option<u64>,
+    /// [`Directory::account_file_change_count`] at the start of the synchronisation.
+    file_change_count: u64,
+    /// An account whose file is outdated, and the monotonic time at which to warn about it.
+    outdated_warning: Option<(String, u64)>,
 }
 
 /// The room settings that affect how configured accounts are written to the log.
@@ -40,6 +48,7 @@ pub(super) struct ManagedAccounts {
 struct SyncSettings {
     max_nick_length: u16,
     has_grace_period: bool,
+    has_account_files: bool,
 }
 
 impl ManagedAccounts {
@@ -53,111 +62,156 @@ impl ManagedAccounts {
         Some(self.entries.as_ref()?.get(name).is_some())
     }
 
-    pub(super) fn run(&mut self, room: &RoomView, leads: bool, job_requests: &mut JobRequests<'_>) {
+    pub(super) fn run(&mut self, room: &RoomView, job_requests: &mut JobRequests<'_>) {
         let directory = room.replicas.directory();
-        let Some(entries) = &self.entries else { return };
+        let Some(own_entries) = &self.entries else { return };
         let settings = SyncSettings {
             max_nick_length: directory.settings().limits.nick_length,
             has_grace_period: directory.level().supports(Feature::GracePeriod),
+            has_account_files: room.access().has_account_files,
         };
-        if self.sync_settings.replace(settings).is_some_and(|previous| previous != settings) {
+        let has_new_settings = self.sync_settings.replace(settings) != Some(settings);
+        let mut entries = own_entries;
+        if room.config.access.has_account_files != settings.has_account_files {
+            // This node's list comes from an outdated setting, so no sign-in waits for it.
+            if !own_entries.all_synced().is_reached(directory) {
+                own_entries.all_synced().set(directory);
+            }
+            if settings.has_account_files {
+                return;
+            }
+            entries = &self.no_entries;
+        }
+        // Another node may have changed an account after this node compared it, from a file that is older than this node's.
+        let has_missed_changes = entries.all_synced().is_reached(directory)
+            && self.file_change_count != directory.account_file_change_count();
+        if has_new_settings || has_missed_changes {
             entries.restart_sync();
+            self.file_change_count = directory.account_file_change_count();
+            self.outdated_warning = None;
         }
         entries.retry_blocked(directory);
-        let changes = if entries.all_synced().is_reached(directory) {
-            self.accounts_to_unlock(directory, leads, job_requests.now.monotonic_ms)
-        } else {
-            advance_sync(entries, room)
-        };
-        for (account, credentials) in changes {
+        let mut step = SyncStep { room, entries, changes: Vec::new(), outdated_account: None };
+        if !entries.all_synced().is_reached(directory) {
+            step.advance();
+        }
+        let SyncStep { changes, outdated_account, .. } = step;
+        for AccountChange { account, credentials, changed_at } in changes {
             let job = Job::ManageAccount(account.clone());
-            let command = DirectoryCommand::ManageAccount { account, credentials };
+            let command = directory.encoder().manage_account(account, credentials, changed_at);
             job_requests.request_once(job, ShardId::DIRECTORY, Command::Directory(command));
         }
+        self.warn_if_still_outdated(outdated_account, job_requests.now.monotonic_ms);
     }
 
-    /// Returns the accounts that are locked in the log although this node's configuration still lists them.
+    /// Logs a warning if this node's files have not caught up within [`SECRET_PROPAGATION_MS`].
+    fn warn_if_still_outdated(&mut self, outdated_account: Option<String>, now_ms: u64) {
+        if self.outdated_warning.is_none() {
+            self.outdated_warning = outdated_account.map(|account| (account, now_ms + SECRET_PROPAGATION_MS));
+        }
+        if let Some((account, _)) = self.outdated_warning.take_if(|(_, due_ms)| now_ms >= *due_ms) {
+            tracing::warn!(
+                account,
+                "ignoring an outdated account file, because another node has changed the account since: update this \
+                 node's files. If they are correct, touch them and their directory, or in Kubernetes delete this pod"
+            );
+        }
+    }
+}
+
+/// One run's comparison of the entries with the log.
+struct SyncStep<'a> {
+    room: &'a RoomView,
+    entries: &'a ManagedEntries,
+    /// The accounts that must still be locked, created or updated. At most [`MAX_CHANGES_PER_RUN`].
+    changes: Vec<AccountChange>,
+    /// An account that differs from the log, which reflects a later change.
+    outdated_account: Option<String>,
+}
+
+impl SyncStep<'_> {
+    /// Marks the entries that need no change, and collects the changes of the others. Locks come first, because they
+    /// revoke access.
     ///
-    /// Such a lock remains if another node locked the account and stopped before it could unlock it. The
-    /// result is empty unless this node is the leader and such locks have persisted for
-    /// [`SECRET_PROPAGATION_MS`].
-    fn accounts_to_unlock(
-        &mut self,
-        directory: &Directory,
-        is_leader: bool,
-        now_ms: u64,
-    ) -> Vec<AccountChange> {
-        let locked = directory
-            .pending_account_deletions()
-            .filter(|(_, aside)| is_leader && aside.account.is_managed());
-        let entries = locked.filter_map(|(name, _)| self.entries.as_ref()?.get(name));
-        let entries = entries.filter(|entry| !entry.is_blocked(directory));
-        let usable: Vec<_> =
-            entries.filter_map(|entry| Some((entry.name.to_string(), Some(entry.credentials()?)))).collect();
-        let since_ms = self.stale_locks_since_ms.unwrap_or(now_ms);
-        self.stale_locks_since_ms = (!usable.is_empty()).then_some(since_ms);
-        if now_ms.saturating_sub(since_ms) >= SECRET_PROPAGATION_MS { usable } else { Vec::new() }
-    }
-}
-
-/// Marks the entries that the log reflects, and returns up to [`MAX_CHANGES_PER_RUN`] accounts that must still be
-/// locked, created or updated. Locks come first, because they revoke access.
-///
-/// A full room gets no new accounts, except those of server operators.
-fn advance_sync(entries: &ManagedEntries, room: &RoomView) -> Vec<AccountChange> {
-    let (directory, is_full) = (room.replicas.directory(), room.room_full_reason().is_some());
-    let must_wait_for_memory =
-        |name: &str| is_full && directory.account(name).is_none() && !room.is_listed_as_server_operator(name);
-    let mut changes = Vec::new();
-    if !entries.removed_accounts_locked().is_reached(directory) {
-        changes = required_locks(entries, directory);
-        if changes.is_empty() {
-            entries.removed_accounts_locked().set(directory);
-        }
-    }
-    let mut has_waiting_entries = false;
-    for entry in entries.usable().filter(|entry| !entry.synced.is_reached(directory)) {
-        if changes.len() >= MAX_CHANGES_PER_RUN {
-            break;
-        }
-        let is_blocked = entry.is_blocked(directory);
-        if is_blocked {
-            entries.mark_blocked(entry);
-        }
-        if is_blocked || !can_change(&entry.name, directory) {
-            entry.synced.set(directory);
-            continue;
-        }
-        match entry.credentials() {
-            None => has_waiting_entries = true,
-            Some(credentials) if directory.is_managed_with_credentials(&entry.name, &credentials) => {
-                entry.synced.set(directory);
+    /// A full room gets no new accounts, except those of server operators.
+    fn advance(&mut self) {
+        let (room, entries) = (self.room, self.entries);
+        let (directory, is_full) = (room.replicas.directory(), room.room_full_reason().is_some());
+        let must_wait_for_memory = |name: &str| {
+            is_full && directory.account(name).is_none() && !room.is_listed_as_server_operator(name)
+        };
+        if !entries.removed_accounts_locked().is_reached(directory) {
+            self.collect_locks();
+            if self.changes.is_empty() {
+                entries.removed_accounts_locked().set(directory);
             }
-            Some(_) if must_wait_for_memory(&entry.name) => has_waiting_entries = true,
-            Some(credentials) => changes.push((entry.name.to_string(), Some(credentials))),
+        }
+        let mut has_waiting_entries = false;
+        for entry in entries.usable().filter(|entry| !entry.synced.is_reached(directory)) {
+            if self.changes.len() >= MAX_CHANGES_PER_RUN {
+                break;
+            }
+            let is_blocked = entry.is_blocked(directory);
+            if is_blocked {
+                entries.mark_blocked(entry);
+            }
+            if is_blocked || !can_change(&entry.name, directory) {
+                entry.synced.set(directory);
+                continue;
+            }
+            match entry.credentials() {
+                None => has_waiting_entries = true,
+                Some(credentials) if directory.is_managed_with_credentials(&entry.name, &credentials) => {
+                    entry.synced.set(directory);
+                }
+                Some(_) if self.is_outdated(&entry.name, entry.changed_at) => {
+                    self.outdated_account = Some(entry.name.to_string());
+                    entry.synced.set(directory);
+                }
+                Some(_) if must_wait_for_memory(&entry.name) => has_waiting_entries = true,
+                credentials @ Some(_) => self.changes.push(AccountChange {
+                    account: entry.name.to_string(),
+                    credentials,
+                    changed_at: entry.changed_at,
+                }),
+            }
+        }
+        if self.changes.is_empty() && !has_waiting_entries {
+            entries.all_synced().set(directory);
         }
     }
-    if changes.is_empty() && !has_waiting_entries {
-        entries.all_synced().set(directory);
-    }
-    changes
-}
 
-/// Returns the changes that lock managed accounts which are not in `entries`, at most [`MAX_CHANGES_PER_RUN`].
-fn required_locks(entries: &ManagedEntries, directory: &Directory) -> Vec<AccountChange> {
-    let has_grace = directory.level().supports(Feature::GracePeriod);
-    let is_locked = |name: &str| {
-        if has_grace { directory.is_managed_account_removed(name) } else { directory.is_locked(name) }
-    };
-    // Without a grace period, `None` would delete the account, so lock it with empty credentials instead.
-    let lock = (!has_grace).then(Credentials::default);
-    directory
-        .accounts()
-        .filter(|account| account.is_managed() && entries.get(&account.name).is_none())
-        .filter(|account| !is_locked(&account.name) && can_change(&account.name, directory))
-        .map(|account| (account.name.to_string(), lock.clone()))
-        .take(MAX_CHANGES_PER_RUN)
-        .collect()
+    /// Collects the changes that lock the managed accounts which have no entry.
+    fn collect_locks(&mut self) {
+        let (room, entries) = (self.room, self.entries);
+        let directory = room.replicas.directory();
+        let has_grace = directory.level().supports(Feature::GracePeriod);
+        let is_locked = |name: &str| {
+            if has_grace { directory.is_managed_account_removed(name) } else { directory.is_locked(name) }
+        };
+        let changed_at = entries.last_removal_at();
+        let removed = directory
+            .accounts()
+            .filter(|account| account.is_managed() && entries.get(&account.name).is_none())
+            .filter(|account| !is_locked(&account.name) && can_change(&account.name, directory));
+        for account in removed.map(|account| account.name.to_string()) {
+            if self.changes.len() >= MAX_CHANGES_PER_RUN {
+                break;
+            }
+            if room.access().has_account_files && self.is_outdated(&account, changed_at) {
+                self.outdated_account = Some(account);
+            } else {
+                // Without a grace period, `None` would delete the account, so lock it with empty credentials instead.
+                let credentials = (!has_grace).then(Credentials::default);
+                self.changes.push(AccountChange { account, credentials, changed_at });
+            }
+        }
+    }
+
+    fn is_outdated(&self, account: &str, changed_at: FileTime) -> bool {
+        changed_at
+            < self.room.replicas.directory().account_file_time(account, self.room.file_comparison_time_ms())
+    }
 }
 
 /// Returns whether the log accepts a change to an account with this name.

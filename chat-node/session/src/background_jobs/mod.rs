@@ -11,9 +11,10 @@
 //! request therefore has no effect, and two concurrent leaders do no harm.
 //!
 //! - The jobs are in `channels.rs`, `users.rs`, `managed_accounts.rs`, `deletions.rs`, `timeouts.rs`,
-//!   `revocations.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
+//!   `access_policy.rs`, `revocations.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
 //! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
+mod access_policy;
 mod channel_rights;
 mod channels;
 mod deletions;
@@ -49,6 +50,7 @@ use chat_state::{
 
 use crate::{
     background_jobs::{
+        access_policy::propose_access_policy,
         channels::{drop_ended_incarnations, set_declared_modes, set_history_share},
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
@@ -243,9 +245,6 @@ impl BackgroundJobs {
 
     /// Sets the accounts that administrators have configured. Pass `None` if the account files cannot be
     /// read.
-    ///
-    /// Each account is written to the replicated state once. Later differences are not corrected, because
-    /// they may come from a node that has read newer files.
     pub fn set_managed_accounts(&mut self, entries: Option<ManagedEntries>) {
         self.managed_accounts = ManagedAccounts::new(entries);
     }
@@ -337,6 +336,8 @@ impl BackgroundJobs {
             directory_position: directory.position(),
             requests: Vec::new(),
         };
+        // First, so that no committed revision lacks its policy.
+        propose_access_policy(room, &mut job_requests);
         // Hold back new settings until grace periods are enabled. Otherwise, a restored or upgraded room would
         // immediately delete whatever is missing from them.
         let will_get_grace_periods = self.running_nodes_support_grace_periods(directory, incarnation);
@@ -352,7 +353,7 @@ impl BackgroundJobs {
             self.force_snapshot_if_due(room, &shard, &mut job_requests);
         }
         if room.offers_accounts() && !awaits_grace(directory.level()) {
-            self.managed_accounts.run(room, self.leadership.is_leader, &mut job_requests);
+            self.managed_accounts.run(room, &mut job_requests);
         }
         self.deletions.shed_history(
             room,

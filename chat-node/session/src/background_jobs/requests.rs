@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chat_state::{
+    access::FileTime,
     channels::{ChannelShard, action::ServerAction},
     command::{Command, MemoryShortage},
     deletions::DeletionTarget,
@@ -20,6 +21,7 @@ pub(super) const RETRY_AFTER_MS: u64 = 2_000;
 pub(crate) enum Job {
     Register,
     Settings(ShardId, u64),
+    AccessPolicy(u64, FileTime),
     Tolerance,
     Level(ShardId),
     Announce(ShardId),

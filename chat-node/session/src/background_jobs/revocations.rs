@@ -1,8 +1,7 @@
 //! Revokes the rights whose source has ended: sessions, server operator status, and ranks and memberships in channels.
 //!
-//! This is the leader's job. Many sources are in the configuration, however, and the leader may have an outdated
-//! configuration until the end of a rollout. The nodes with the latest revision therefore revoke what the leader has not
-//! revoked after a short delay.
+//! This is the leader's job. The other nodes revoke what the leader has not revoked after a short delay, because the
+//! log may not have the latest access policy yet.
 
 use std::collections::BTreeMap;
 
@@ -35,9 +34,10 @@ impl Revocations {
     pub(super) fn run(&mut self, room: &RoomView, is_leader: bool, job_requests: &mut JobRequests<'_>) {
         let directory = room.replicas.directory();
         let now_ms = job_requests.now.monotonic_ms;
-        // An outdated configuration would revoke the rights that the latest one grants. Without revisions, the nodes
-        // cannot tell which configuration is the latest, so the leader's counts.
-        let may_revoke = if room.config.revision.is_some() { !room.has_outdated_config() } else { is_leader };
+        // An outdated policy would revoke the rights that the latest one grants. If neither the log nor a revision tells
+        // which policy is the latest, the leader's counts.
+        let are_policies_ordered = directory.access_policy().is_some() || room.config.revision.is_some();
+        let may_revoke = if are_policies_ordered { !room.lacks_latest_policy() } else { is_leader };
         if !may_revoke {
             *self = Self::default();
             return;

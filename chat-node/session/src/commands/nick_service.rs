@@ -328,7 +328,7 @@ fn account_registration_error<Who>(
         return Some((TLS_REQUIRED, reason.text().into_owned()));
     }
     let (room, directory) = (cx.room, cx.room.replicas.directory());
-    let is_open = room.config.account_registration && !room.is_restricted_by_rules();
+    let is_open = room.access().account_registration && !room.is_restricted_by_rules();
     if !room.offers_accounts() || !is_open || room.is_reserved_account_name(nick) {
         let text = "Only administrators can create this account".to_owned();
         return Some(("TEMPORARILY_UNAVAILABLE", text));

@@ -82,7 +82,7 @@ fn authenticate_operator(
         cx.audit_denial(AuditAction::GrantOperator, account);
         return cx.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], text);
     }
-    if cx.room.has_outdated_config() {
+    if cx.room.lacks_latest_policy() {
         // The latest configuration may no longer list the account.
         cx.audit_failure(AuditAction::GrantOperator, account, REJECTED);
         let text = "This node has not loaded the latest settings: try again in a minute, or reconnect to reach \

@@ -73,7 +73,7 @@ fn prepare_push_command(
             }
             Ok(PushCommand::Subscribe {
                 target: target.into(),
-                stay_signed_in_ms: cx.room.config.stay_signed_in_ms,
+                stay_signed_in_ms: cx.room.access().stay_signed_in_ms,
             })
         }
         ("UNREGISTER", 2) => {

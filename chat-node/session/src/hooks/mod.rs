@@ -114,6 +114,11 @@ impl Hooks {
                 "webhooks require feature level 6: upgrade all nodes, and unset featureLevel",
             );
         }
+        if room.is_hook_outdated(&hook) {
+            return unavailable(
+                "the room's latest settings have changed this hook, and this node has not loaded them",
+            );
+        }
         let channel = room.replicas.find_channel(&channel).filter(|channel| channel.declared_topic.is_some());
         let channel = channel.ok_or(HookResult::ChannelNotFound)?;
         let line_start = format!(":{} PRIVMSG {} :", HookMessage::sender_prefix(&hook), channel.name);

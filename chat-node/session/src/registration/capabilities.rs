@@ -120,10 +120,10 @@ fn offered_capabilities(room: &RoomView) -> chat_protocol::Capabilities {
     if !room.offers_accounts() {
         offered = offered.without(Capability::Sasl).without(Capability::ReadMarker);
     }
-    if !room.offers_accounts() || !room.config.account_registration {
+    if !room.offers_accounts() || !room.access().account_registration {
         offered = offered.without(Capability::AccountRegistration);
     }
-    if !room.supports_device_tokens() || room.config.stay_signed_in_ms == 0 {
+    if !room.supports_device_tokens() || room.access().stay_signed_in_ms == 0 {
         offered = offered.without(Capability::SignIn);
     }
     if !room.replicas.directory().level().supports(Feature::AccountChannels) {

@@ -237,9 +237,9 @@ fn start_pass_sign_in<Who>(cx: &mut CommandContext<'_, Who>, sign_ins: &mut Sign
         }
         _ if known(&nick) => (&*nick, &*pass),
         _ => {
-            let Some(guests) = &cx.room.config.guest_account else {
+            let Some(guests) = &cx.room.access().guest_account else {
                 cx.audit_failed_sign_in("", denial_name(&CloseReason::WrongPassword));
-                if !cx.room.config.account_required {
+                if !cx.room.access().account_required {
                     let text =
                         "You are not signed in: this account does not exist. Check its name, or register it";
                     cx.send_standard_reply("WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
@@ -266,7 +266,7 @@ fn pending_account_of_registration(room: &RoomView, registration: &Registration)
     }
     let named_account =
         registration.pass.as_ref()?.split_once(':').map(|(typed, _)| room.account_for_sign_in(typed));
-    let guest_account = room.config.guest_account.as_deref();
+    let guest_account = room.access().guest_account.as_deref();
     room.first_pending_account([named_account.as_deref(), registration.nick.as_deref(), guest_account])
 }
 

@@ -35,7 +35,7 @@ impl Registrations {
             .and_then(|id| Some((directory.session(id)?.user, id)));
         // The token of a session that needed a password is worth as much as that password.
         let is_signed_in = known
-            .is_some_and(|(user, _)| room.config.account_required || directory.account_of(user).is_some());
+            .is_some_and(|(user, _)| room.access().account_required || directory.account_of(user).is_some());
         let mut cx = clients.for_connection(room, id);
         if is_signed_in && let Some(reason) = cx.plaintext_rejection() {
             let account = known.and_then(|(user, _)| account_name(room, user));

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use chat_protocol::{Folded, name::is_valid_nick};
+use chat_protocol::{casemap, name::is_valid_nick};
 use chat_state::directory::Account;
 
 use crate::{display_names::shortened_display_name, nicks::derive_nick, room::RoomView, service::Service};
@@ -24,7 +24,7 @@ impl RoomView {
     /// Returns whether the configuration gives `name` operator rights, or assigns it to a user of the identity provider.
     pub(crate) fn is_assigned_name(&self, name: &str) -> bool {
         self.is_reserved_account_name(name)
-            || self.config.sign_in_rules.linked_accounts.contains(&Folded::new(name))
+            || self.access().sign_in_rules.links.keys().any(|linked| casemap::eq_ignore_case(linked, name))
     }
 
     /// Returns whether a derived nick may become the name of a new account. The name must not belong to an account or a

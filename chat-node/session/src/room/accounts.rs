@@ -28,7 +28,7 @@ impl RoomView {
     }
 
     pub(crate) fn is_guest_account(&self, account: &str) -> bool {
-        self.config.guest_account.as_ref().is_some_and(|guests| casemap::eq_ignore_case(guests, account))
+        self.access().guest_account.as_ref().is_some_and(|guests| casemap::eq_ignore_case(guests, account))
     }
 
     /// Returns the user's account, for use in a command to `shard`. Returns `None` if the user is not signed
@@ -74,6 +74,10 @@ impl RoomView {
         &'a self,
         account: &'a str,
     ) -> impl Iterator<Item = &'a PushSubscription> {
-        self.replicas.directory().push_subscriptions(account, self.now.unix_ms, self.config.stay_signed_in_ms)
+        self.replicas.directory().push_subscriptions(
+            account,
+            self.now.unix_ms,
+            self.access().stay_signed_in_ms,
+        )
     }
 }

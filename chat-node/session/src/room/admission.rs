@@ -62,8 +62,8 @@ impl RoomView {
     pub(crate) fn admit_new_session(&self, signed_in: Option<&SignedIn>) -> Admission {
         match signed_in {
             Some(signed_in) => self.admit_sign_in(signed_in),
-            None if !self.config.account_required => Ok(()),
-            None if self.config.guest_account.is_some() => Err(CloseReason::PasswordRequired),
+            None if !self.access().account_required => Ok(()),
+            None if self.access().guest_account.is_some() => Err(CloseReason::PasswordRequired),
             None => Err(CloseReason::AccountRequired),
         }
     }
@@ -76,8 +76,8 @@ impl RoomView {
                 Err(CloseReason::SignInExpired)
             }
             Some(account) => self.admit_signed_in_account(&account.name),
-            None if !self.config.account_required || self.has_shared_password(user) => Ok(()),
-            None if self.is_restricted_by_rules() && self.config.guest_account.is_none() => {
+            None if !self.access().account_required || self.has_shared_password(user) => Ok(()),
+            None if self.is_restricted_by_rules() && self.access().guest_account.is_none() => {
                 Err(CloseReason::SignInExpired)
             }
             None => Err(CloseReason::GuestAccessEnded),
@@ -94,14 +94,14 @@ impl RoomView {
     /// Returns whether the claims of the `presented` token satisfy the sign-in rules. If the account's `recorded`
     /// claims are newer, they must satisfy the rules too, so that an old token cannot restore revoked access.
     pub(crate) fn admits_attestation(&self, presented: &Attestation, recorded: Option<&Attestation>) -> bool {
-        let rules = &self.config.sign_in_rules;
+        let rules = &self.access().sign_in_rules;
         let newer = recorded.filter(|recorded| recorded.issued_at_s > presented.issued_at_s);
         rules.admits(&presented.facts) && newer.is_none_or(|newer| rules.admits(&newer.facts))
     }
 
     /// Returns whether the account needs no claims, or its recorded claims are unexpired and match an `allow` rule.
     fn has_allowed_claims(&self, account: &Account) -> bool {
-        let rules = &self.config.sign_in_rules;
+        let rules = &self.access().sign_in_rules;
         rules.allow.is_empty()
             || account.kind != AccountKind::Identified
             || self.unexpired_claims(account).is_some_and(|facts| rules.admits(facts))
@@ -110,7 +110,7 @@ impl RoomView {
     /// Returns whether a guest has entered the shared password, and that password is still valid.
     fn has_shared_password(&self, guest: UserId) -> bool {
         let directory = self.replicas.directory();
-        let shared = self.config.guest_account.as_ref().and_then(|name| directory.account(name));
+        let shared = self.access().guest_account.as_ref().and_then(|name| directory.account(name));
         shared.is_some_and(|shared| {
             directory.has_entered_shared_password(guest, shared)
                 && self.admit_account(&shared.name, None).is_ok()

@@ -18,7 +18,7 @@ impl RoomView {
     /// in.
     pub(crate) fn offers_early_registration(&self) -> bool {
         self.replicas.directory().level().supports(Feature::EarlyRegistration)
-            && !self.config.account_required
+            && !self.access().account_required
     }
 
     /// Returns whether accounts are available. They are available only once every node of the room supports

@@ -14,6 +14,7 @@ use std::{
 use chat_features::Feature;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
+    access::FileTime,
     command::{Credentials, Fingerprint, PasswordKeys},
     directory::{Account, Directory},
     ids::Position,
@@ -25,6 +26,8 @@ pub struct ManagedEntry {
     pub name: Box<str>,
     /// The name of the account's file, if `name` was derived from it.
     pub derived_from: Option<Box<str>>,
+    /// When the account's file last changed.
+    pub changed_at: FileTime,
     /// `false` if the account's file could not be read. Such an account is left unchanged.
     is_usable: bool,
     certificates: BTreeSet<Fingerprint>,
@@ -41,6 +44,7 @@ impl ManagedEntry {
         Self {
             name: name.into(),
             derived_from: None,
+            changed_at: FileTime::default(),
             is_usable: true,
             certificates,
             password: OnceLock::new(),
@@ -99,6 +103,7 @@ pub struct ManagedEntries(Arc<SharedList>);
 struct SharedList {
     /// Sorted by case-folded name.
     entries: Vec<ManagedEntry>,
+    last_removal_at: FileTime,
     removed_accounts_locked: SyncPosition,
     all_synced: SyncPosition,
     /// The indexes of the entries that the synchronisation has skipped. See [`ManagedEntry::is_blocked`].
@@ -106,11 +111,17 @@ struct SharedList {
 }
 
 impl ManagedEntries {
-    /// `entries` must be sorted by case-folded name.
-    pub fn from_sorted(mut entries: Vec<ManagedEntry>) -> Self {
+    /// `entries` must be sorted by case-folded name. `last_removal_at` is the latest time at which a file may have been
+    /// removed.
+    pub fn from_sorted(mut entries: Vec<ManagedEntry>, last_removal_at: FileTime) -> Self {
         debug_assert!(entries.is_sorted_by_key(|entry| Folded::new(&entry.name)));
         entries.shrink_to_fit();
-        Self(Arc::new(SharedList { entries, ..SharedList::default() }))
+        Self(Arc::new(SharedList { entries, last_removal_at, ..SharedList::default() }))
+    }
+
+    /// Returns the time at which the absence of an entry counts as a change.
+    pub fn last_removal_at(&self) -> FileTime {
+        self.0.last_removal_at
     }
 
     /// Returns all entries, sorted by case-folded name.

@@ -2,6 +2,7 @@
 //!
 //! Only the worker changes its [`RoomView`]. Every other module receives a shared reference.
 
+mod access_policy;
 mod account_names;
 mod accounts;
 pub(crate) mod addressees;

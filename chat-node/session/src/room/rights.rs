@@ -9,16 +9,14 @@ use std::collections::BTreeSet;
 use chat_features::Feature;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
+    access::ClaimRule,
     channels::action::Authority,
     command::{Fact, MemberRank},
     directory::Account,
     ids::UserId,
 };
 
-use crate::{
-    room::{RoomView, replicas::ChannelRef},
-    sign_in_rules::Rule,
-};
+use crate::room::{RoomView, replicas::ChannelRef};
 
 impl RoomView {
     /// Returns whether only users who match an `allow` rule, or have an administrator-managed account, may
@@ -27,13 +25,7 @@ impl RoomView {
     /// If so, self-service account registration must be disabled. A registered account would keep working
     /// after its owner stopped matching the rules.
     pub(crate) fn is_restricted_by_rules(&self) -> bool {
-        self.config.account_required && !self.config.sign_in_rules.allow.is_empty()
-    }
-
-    /// Returns whether another node has loaded a later revision of the configuration. This node may then be wrong about
-    /// who has which rights.
-    pub(crate) fn has_outdated_config(&self) -> bool {
-        self.config.revision.is_some_and(|revision| revision < self.replicas.directory().settings().revision)
+        self.access().account_required && !self.access().sign_in_rules.allow.is_empty()
     }
 
     /// Returns the hashed claims from the account's latest identity provider token, or `None` if they are
@@ -48,7 +40,7 @@ impl RoomView {
     pub(super) fn claims_expire_at_ms(&self, account: &str) -> Option<u64> {
         let directory = self.replicas.directory();
         let presented_at_ms = directory.attested(account)?.presented_at_ms;
-        let expires_at_ms = presented_at_ms.saturating_add(self.config.sign_in_rules.recheck_after_ms);
+        let expires_at_ms = presented_at_ms.saturating_add(self.access().sign_in_rules.recheck_after_ms);
         (directory.aging_time_ms(self.now.unix_ms) < expires_at_ms).then_some(expires_at_ms)
     }
 
@@ -62,19 +54,19 @@ impl RoomView {
         attested.is_some_and(|attested| attested.is_named_by_address)
             && !self
                 .unexpired_claims(account)
-                .is_some_and(|facts| self.config.sign_in_rules.matches_restrictive_rule(facts))
+                .is_some_and(|facts| self.access().sign_in_rules.matches_restrictive_rule(facts))
     }
 
     /// Returns whether the configuration lists the account name among the server operators.
     pub(crate) fn is_listed_as_server_operator(&self, account: &str) -> bool {
-        self.config.server_operators.iter().any(|name| casemap::eq_ignore_case(name, account))
+        self.access().server_operators.iter().any(|name| casemap::eq_ignore_case(name, account))
     }
 
     pub(crate) fn may_be_server_operator(&self, account: &Account) -> bool {
         self.matches_names_or_rules(
             account,
-            &self.config.server_operators,
-            &self.config.sign_in_rules.server_operators,
+            &self.access().server_operators,
+            &self.access().sign_in_rules.server_operators,
         ) && self.admit_signed_in_account(&account.name).is_ok()
     }
 
@@ -83,7 +75,7 @@ impl RoomView {
     /// The final decision is made by [`Self::may_be_server_operator`], once the claims are stored.
     pub(crate) fn token_may_grant_server_operator(&self, account: &str, facts: &BTreeSet<Fact>) -> bool {
         self.is_listed_as_server_operator(account)
-            || self.config.sign_in_rules.server_operators.iter().any(|rule| rule.is_met_by(facts))
+            || self.access().sign_in_rules.server_operators.iter().any(|rule| rule.is_met_by(facts))
     }
 
     /// Returns whether the configuration makes `account` an operator of `channel`.
@@ -91,8 +83,8 @@ impl RoomView {
     /// A locked or suspended account remains one, so that it retains the private channels that it joined with this rank.
     pub(crate) fn is_configured_channel_operator(&self, account: &Account, channel: &str) -> bool {
         let channel = Folded::new(channel);
-        let names = self.config.channel_operators.get(channel.as_str());
-        let rules = self.config.sign_in_rules.channel_operators.get(channel.as_str());
+        let names = self.access().channel_operators.get(channel.as_str());
+        let rules = self.access().sign_in_rules.channel_operators.get(channel.as_str());
         self.matches_names_or_rules(
             account,
             names.map_or(&[], Vec::as_slice),
@@ -100,7 +92,7 @@ impl RoomView {
         )
     }
 
-    fn matches_names_or_rules(&self, account: &Account, names: &[String], rules: &[Rule]) -> bool {
+    fn matches_names_or_rules(&self, account: &Account, names: &[String], rules: &[ClaimRule]) -> bool {
         let is_named = || {
             names.iter().any(|name| casemap::eq_ignore_case(name, &account.name))
                 && !self.has_untrusted_name(account)
@@ -159,8 +151,8 @@ impl RoomView {
     /// register such a name.
     pub(crate) fn is_reserved_account_name(&self, account: &str) -> bool {
         let is_same = |name: &String| Folded::new(name) == Folded::new(account);
-        let config = &self.config;
-        config.server_operators.iter().any(is_same)
-            || config.channel_operators.values().flatten().any(is_same)
+        let access = self.access();
+        access.server_operators.iter().any(is_same)
+            || access.channel_operators.values().flatten().any(is_same)
     }
 }

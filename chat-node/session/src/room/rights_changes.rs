@@ -77,6 +77,9 @@ impl RoomView {
         let changes = &mut self.rights_changes;
         let account = match &event.kind {
             EventKind::Settings { .. } | EventKind::LevelRaised { .. } => return changes.record_all_users(),
+            EventKind::Noted if let Some(DirectoryAction::SetAccessPolicy { .. }) = action() => {
+                return changes.record_all_users();
+            }
             // The mask can have wildcards. Other masks do not affect the admission of an existing session.
             EventKind::ServerBanChanged { mask, is_banned: true } if account_pattern(mask).is_some() => {
                 return changes.record_all_users();

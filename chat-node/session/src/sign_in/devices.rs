@@ -89,7 +89,7 @@ pub(crate) fn issue_token_after_sign_in<Who>(cx: &mut CommandContext<'_, Who>, s
 ///
 /// The caller must have authenticated the client against the account's current credentials.
 pub(crate) fn issue_device_token<Who>(cx: &mut CommandContext<'_, Who>, account: &str) {
-    let is_wanted = cx.connection().has(Capability::SignIn) && cx.room.config.stay_signed_in_ms > 0;
+    let is_wanted = cx.connection().has(Capability::SignIn) && cx.room.access().stay_signed_in_ms > 0;
     let Some(signed_in) =
         cx.room.replicas.directory().account(account).filter(|_| is_wanted).map(password_sign_in)
     else {
@@ -123,7 +123,7 @@ pub(super) fn sign_in_by_token<Who>(cx: &mut CommandContext<'_, Who>, text: &str
     let (directory, token) = (cx.room.replicas.directory(), token::hash(text));
     let account = directory.account(token::account_name(text)).filter(|account| {
         let age_ms = directory.device_age_ms(&account.name, &token, cx.room.now.unix_ms);
-        age_ms.is_some_and(|age_ms| age_ms < cx.room.config.stay_signed_in_ms)
+        age_ms.is_some_and(|age_ms| age_ms < cx.room.access().stay_signed_in_ms)
     });
     let Some(account) = account else {
         cx.audit_failed_sign_in(token::account_name(text), "invalid-token");

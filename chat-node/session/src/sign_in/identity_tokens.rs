@@ -1,5 +1,7 @@
 //! SASL OAUTHBEARER (RFC 7628): sign-in with a token from an identity provider.
 
+use std::sync::Arc;
+
 use chat_state::{
     command::{
         AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, ProviderProfile, SignedIn,
@@ -44,7 +46,8 @@ impl SignIns {
         };
         let number = self.start_credential_check(cx, "", CheckPurpose::SignIn(AuthMethod::Sasl));
         let owner = cx.connection().job_owner();
-        self.token_jobs.push(TokenJob { owner, connection: cx.id, number, token });
+        let rules = Arc::clone(&cx.room.access().sign_in_rules);
+        self.token_jobs.push(TokenJob { owner, rules, connection: cx.id, number, token });
     }
 
     /// Signs the client in after its token has been verified, or rejects the token.
@@ -122,7 +125,7 @@ fn resolve_provider_account<Who>(
     let first = *identities.first().ok_or("The token names nobody")?;
     let (identity, own) = known.map_or((first, None), |(identity, own)| (identity, Some(own)));
     let recorded = own.as_ref().and_then(|own| directory.attested(own)).map(|found| &found.attestation);
-    let rules = &cx.room.config.sign_in_rules;
+    let rules = &cx.room.access().sign_in_rules;
     if !cx.room.admits_attestation(&attestation, recorded) {
         if recorded.is_some_and(|recorded| recorded.facts != attestation.facts) {
             let command = DirectoryCommand::Provider(ProviderCommand::Attest { identity, attestation });

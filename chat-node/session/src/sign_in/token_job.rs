@@ -1,8 +1,9 @@
 //! Jobs that ask the I/O layer to verify identity provider tokens, and their results.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use chat_state::{
+    access::SignInRules,
     command::{Attestation, Fact, IdentityHash, NameSource},
     directory::ProviderToken,
 };
@@ -14,6 +15,8 @@ use crate::{connection::job_owner::JobOwner, types::ConnectionId};
 /// The worker passes this job to the I/O layer, because verification may have to fetch the provider's keys.
 pub struct TokenJob {
     pub owner: JobOwner,
+    /// The rules in force, which determine how the token's claims map to a user.
+    pub rules: Arc<SignInRules>,
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) token: String,

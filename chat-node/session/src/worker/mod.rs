@@ -16,7 +16,7 @@ mod sockets;
 mod timers;
 
 use chat_features::FeatureLevel;
-use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation};
+use chat_state::{access::AccessPolicy, channels::ChannelShard, directory::Directory, ids::Incarnation};
 use contract::deletion::PendingDeletions;
 
 use crate::{
@@ -138,6 +138,11 @@ impl Worker {
 
     pub(crate) fn room(&self) -> &RoomView {
         &self.room
+    }
+
+    /// Returns the access policy in force, which can be newer than this node's configuration.
+    pub fn access_policy(&self) -> &AccessPolicy {
+        self.room.access()
     }
 
     pub fn directory(&self) -> &Directory {

@@ -23,9 +23,9 @@ struct Office {
 fn office() -> Office {
     let limits = ConnectionLimits { command_burst: 10_000, ..ConnectionLimits::default() };
     let mut room = Room::new(2, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
-        config.server_operators = vec!["root".into()];
+        config.access.server_operators = vec!["root".into()];
         config.hide_addresses = true;
-        config.stay_signed_in_ms = 86_400_000;
+        config.access.stay_signed_in_ms = 86_400_000;
         config.identity_provider = Some("https://login.test".into());
     });
     room.repeats_entries = true;
@@ -366,7 +366,7 @@ fn other_ways_of_signing_in() {
     }
 
     room.manage_account("shared", Some(PASSWORD));
-    room.reconfigure(|config| config.guest_account = Some("shared".into()));
+    room.reconfigure(|config| config.access.guest_account = Some("shared".into()));
     let id = connect(&mut room, "192.0.2.4");
     room.run(id, &["PASS hush-password", "NICK visitor", "USER u 0 * :U"]);
     assert_eq!(events(&mut room), "account.manage shared; sign-in by shared password");
@@ -424,10 +424,10 @@ fn automatic_revocations_are_logged_but_not_replayed() {
     let Office { mut room, root, .. } = office();
     check(&mut room, &[(root, "JOIN #team", "channel.join by root as root #team")]);
     room.register("cat", "192.0.2.3");
-    room.reconfigure(|config| config.server_operators.clear());
+    room.reconfigure(|config| config.access.server_operators.clear());
     room.advance_time(5_000);
     assert_eq!(events(&mut room), "operator.revoke root; channel.kick #team root");
-    room.reconfigure(|config| config.account_required = true);
+    room.reconfigure(|config| config.access.account_required = true);
     room.advance_time(5_000);
     room.manage_account("ben", None);
     assert_eq!(events(&mut room), "session.revoke guest:cat account-required; account.lock ben");

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use chat_features::FeatureLevel;
 use chat_session::{ConnectionId, Framing, ManagedEntries, ManagedEntry, MemoryPressure};
 use chat_state::{
+    access::FileTime,
     command::{DirectoryCommand, MemoryShortage},
     settings::Settings,
 };
@@ -23,7 +24,7 @@ impl Fixture {
     fn new() -> Self {
         let limits = ConnectionLimits { command_burst: 1_000, ..ConnectionLimits::default() };
         let mut room = Room::new(1, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
-            config.server_operators = vec!["root".to_owned()];
+            config.access.server_operators = vec!["root".to_owned()];
         });
         room.pauses_snapshots = true;
         room.manage_account("root", Some("correct-horse"));
@@ -204,7 +205,7 @@ fn managed_accounts_are_created_only_once_the_room_has_memory() {
     room.worker.set_memory_pressure(MemoryPressure::Full);
     let entry = ManagedEntry::new("ann", BTreeSet::new());
     entry.set_password(Some(chat_session::derive_password_keys("correct-horse", [7; 16], 1)));
-    room.set_managed_accounts(&ManagedEntries::from_sorted(vec![entry]));
+    room.set_managed_accounts(&ManagedEntries::from_sorted(vec![entry], FileTime::default()));
     room.advance_time(3_000);
     assert!(room.worker.directory().account("ann").is_none());
     room.worker.set_memory_pressure(MemoryPressure::Low);

@@ -6,6 +6,7 @@ mod audit;
 mod backlog;
 mod broadcasts;
 mod crowds;
+mod file_order;
 mod files;
 mod harness;
 mod history_pages;

@@ -9,7 +9,7 @@ use chat_session::{
     ClientInfo, ConnectionId, Framing, HttpAuthError, HttpCredentials, ManagedEntries, ManagedEntry,
     PENDING_ACCOUNT_TIMEOUT_MS, derive_password_keys,
 };
-use chat_state::{command::Fingerprint, settings::Settings};
+use chat_state::{access::FileTime, command::Fingerprint, settings::Settings};
 use contract::config::ConnectionLimits;
 
 use crate::harness::room::Room;
@@ -20,8 +20,8 @@ const REGISTER: [&str; 2] = ["NICK visitor", "USER u 0 * :U"];
 
 fn empty_room() -> Room {
     Room::new(1, Settings::default(), ConnectionLimits::default(), FeatureLevel::SUPPORTED, |config| {
-        config.stay_signed_in_ms = 86_400_000;
-        config.server_operators = vec!["ann".into()];
+        config.access.stay_signed_in_ms = 86_400_000;
+        config.access.server_operators = vec!["ann".into()];
         config.identity_provider = Some("https://login.test".into());
     })
 }
@@ -29,7 +29,7 @@ fn empty_room() -> Room {
 /// Passes the node a scan that found `entries`. Their passwords are not hashed yet.
 fn scan(room: &mut Room, mut entries: Vec<ManagedEntry>) -> ManagedEntries {
     entries.sort_by_key(|entry| Folded::new(&entry.name));
-    let entries = ManagedEntries::from_sorted(entries);
+    let entries = ManagedEntries::from_sorted(entries, FileTime::default());
     room.set_managed_accounts(&entries);
     entries
 }

@@ -12,7 +12,7 @@ const OTHER: &str = "198.51.100.1";
 
 fn room_with(limits: ConnectionLimits) -> Room {
     let mut room = Room::new(1, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
-        config.server_operators = vec!["root".to_owned()];
+        config.access.server_operators = vec!["root".to_owned()];
     });
     room.manage_account("root", Some("correct-horse"));
     room

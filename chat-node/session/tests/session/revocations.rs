@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_features::FeatureLevel;
-use chat_session::{ClientInfo, ConnectionId, Framing, SettingsRevision, SignInRules};
+use chat_session::{ClientInfo, ConnectionId, Framing, compile_sign_in_rules};
 use chat_state::{command::Fingerprint, leadership::Leadership, settings::Settings};
 use contract::config::ConnectionLimits;
 use serde_json::json;
@@ -16,9 +16,9 @@ const DEADLINE_MS: u64 = 5_000;
 fn new_room(level: FeatureLevel) -> (Room, ConnectionId) {
     let limits = ConnectionLimits { command_burst: 1_000, ..ConnectionLimits::default() };
     let mut room = Room::new(1, Settings::default(), limits, level, |config| {
-        config.server_operators = vec!["ann".into()];
-        config.account_required = true;
-        config.guest_account = Some("everybody".into());
+        config.access.server_operators = vec!["ann".into()];
+        config.access.account_required = true;
+        config.access.guest_account = Some("everybody".into());
         config.identity_provider = Some("https://login.example".into());
     });
     for account in ["ann", "ben", "everybody"] {
@@ -85,8 +85,6 @@ fn commit_concurrently(room: &mut Room, send: impl FnOnce(&mut Room)) {
 /// Loads the configuration file with the given revision.
 fn load_revision(room: &mut Room, revision: u64) {
     room.reconfigure(|config| config.revision = Some(revision));
-    room.background_jobs
-        .set_settings(Settings { revision, ..Settings::default() }, SettingsRevision::Explicit);
     room.advance_time(DEADLINE_MS);
 }
 
@@ -96,11 +94,11 @@ fn a_demoted_operator_needs_a_new_oper_even_if_the_setting_returns() {
         let (mut room, ann) = new_room(level);
         let (ben, _) = connect(&mut room, "ben", "192.0.2.2", &["PASS correct-horse"]);
         room.run(ben, &["OPER ann correct-horse"]);
-        room.reconfigure(|config| config.server_operators.clear());
+        room.reconfigure(|config| config.access.server_operators.clear());
         assert!(!is_operator(&mut room, ann) && !is_operator(&mut room, ben), "level {level}");
         room.advance_time(DEADLINE_MS);
         assert!(room.run(ann, &[]).contains("MODE ann :-o"));
-        room.reconfigure(|config| config.server_operators = vec!["ann".into()]);
+        room.reconfigure(|config| config.access.server_operators = vec!["ann".into()]);
         assert!(!is_operator(&mut room, ann) && !is_operator(&mut room, ben), "level {level}");
         room.run(ann, &["OPER ann"]);
         assert!(is_operator(&mut room, ann));
@@ -108,17 +106,19 @@ fn a_demoted_operator_needs_a_new_oper_even_if_the_setting_returns() {
 }
 
 #[test]
-fn only_nodes_with_the_latest_configuration_revoke_and_they_need_not_lead() {
-    let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
-    let set_revision = |room: &mut Room, revision| {
-        load_revision(room, revision);
-        room.run(ann, &[]).contains("MODE ann :-o")
-    };
-    assert!(!set_revision(&mut room, 10));
-    room.reconfigure(|config| config.server_operators.clear());
-    assert!(!set_revision(&mut room, 9), "an outdated leader revoked the status");
-    room.background_jobs.set_leadership(Leadership { is_leader: false, alive: None });
-    assert!(set_revision(&mut room, 11), "the follower waited for the leader");
+fn an_outdated_configuration_revokes_nothing_and_the_latest_need_not_be_the_leaders() {
+    for level in [FeatureLevel(8), FeatureLevel::SUPPORTED] {
+        let (mut room, ann) = new_room(level);
+        let set_revision = |room: &mut Room, revision| {
+            load_revision(room, revision);
+            room.run(ann, &[]).contains("MODE ann :-o")
+        };
+        assert!(!set_revision(&mut room, 10));
+        room.config.access.server_operators.clear();
+        assert!(!set_revision(&mut room, 9), "an outdated leader revoked the status");
+        room.background_jobs.set_leadership(Leadership { is_leader: false, alive: None });
+        assert!(set_revision(&mut room, 11), "the follower waited for the leader");
+    }
 }
 
 #[test]
@@ -135,8 +135,8 @@ fn a_follower_revokes_for_as_long_as_the_leader_does_not() {
 }
 
 #[test]
-fn a_node_with_an_outdated_configuration_grants_no_operator_status() {
-    let (mut room, _) = new_room(FeatureLevel::SUPPORTED);
+fn at_level_8_a_node_with_an_outdated_configuration_grants_no_operator_status() {
+    let (mut room, _) = new_room(FeatureLevel(8));
     let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
     load_revision(&mut room, 10);
     load_revision(&mut room, 9);
@@ -166,7 +166,7 @@ fn an_operators_pending_command_fails_after_a_suspension_or_ban() {
     for (revocation, pending) in [("NS SUSPEND ben", "NS UNSUSPEND ben"), ("KLINE ~a:ben", "NS SUSPEND ann")]
     {
         let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
-        room.reconfigure(|config| config.server_operators.push("ben".into()));
+        room.reconfigure(|config| config.access.server_operators.push("ben".into()));
         let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);
         assert!(room.run(guest, &["OPER ben correct-horse"]).contains(" 381 "));
         commit_concurrently(&mut room, |room| {
@@ -244,8 +244,8 @@ fn guests_lose_access_with_the_shared_password() {
         |room, _| room.manage_account("everybody", Some("battery-staple")),
         |room, _| room.manage_account("everybody", None),
         |room, ann| drop(room.run(ann, &["NS SUSPEND everybody"])),
-        |room, _| room.reconfigure(|config| config.guest_account = None),
-        |room, _| room.reconfigure(|config| config.guest_account = Some("ben".into())),
+        |room, _| room.reconfigure(|config| config.access.guest_account = None),
+        |room, _| room.reconfigure(|config| config.access.guest_account = Some("ben".into())),
     ];
     for (number, revoke) in revocations.iter().enumerate() {
         let (mut room, ann) = new_room(FeatureLevel::SUPPORTED);
@@ -257,7 +257,7 @@ fn guests_lose_access_with_the_shared_password() {
         revoke(&mut room, ann);
         room.advance_time(DEADLINE_MS);
         assert!(room.run(awake, &[]).contains("Your access has ended"), "revocation {number}");
-        room.reconfigure(|config| config.account_required = false);
+        room.reconfigure(|config| config.access.account_required = false);
         assert_eq!(resume(&mut room, &welcome, "192.0.2.3"), None, "revocation {number}");
     }
 }
@@ -274,7 +274,7 @@ fn an_upgrade_keeps_guests_and_operators_until_their_source_ends() {
     let ann = resume(&mut room, &ann_welcome, "192.0.2.1").unwrap();
     assert!(is_operator(&mut room, ann));
     room.manage_account("everybody", Some("battery-staple"));
-    room.reconfigure(|config| config.server_operators.clear());
+    room.reconfigure(|config| config.access.server_operators.clear());
     room.advance_time(DEADLINE_MS);
     assert!(room.closed.contains_key(&guest));
     assert!(!is_operator(&mut room, ann));
@@ -286,7 +286,7 @@ fn a_guests_operator_status_expires_with_the_claims_of_its_account() {
     let oidc = json!({"issuer": "https://login.example", "clientId": "chat", "recheckAfter": "20s"});
     let accounts = json!({"oidc": oidc, "operatorRules": [{"claims": {"groups": ["admins"]}}]});
     let node = serde_json::from_value(json!({"accounts": accounts})).unwrap();
-    room.reconfigure(|config| config.sign_in_rules = SignInRules::from_config(&node));
+    room.reconfigure(|config| config.access.sign_in_rules = compile_sign_in_rules(&node));
     let (eve, _) = connect_with_token(&mut room, "eve", "1/eve/group=admins");
     room.run(eve, &["NS PASSWD battery-staple", "QUIT"]);
     let (guest, _) = connect(&mut room, "guest", "192.0.2.2", &["PASS correct-horse"]);

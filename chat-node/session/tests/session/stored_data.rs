@@ -17,9 +17,9 @@ fn room_with_connections_per_address(max_connections_per_address: u32) -> Room {
     let limits =
         ConnectionLimits { command_burst: 100_000, max_connections_per_address, ..Default::default() };
     let mut room = Room::new(1, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
-        config.server_operators = vec!["root".to_owned()];
-        config.guest_account = Some("guests".to_owned());
-        config.stay_signed_in_ms = 86_400_000;
+        config.access.server_operators = vec!["root".to_owned()];
+        config.access.guest_account = Some("guests".to_owned());
+        config.access.stay_signed_in_ms = 86_400_000;
     });
     room.pauses_snapshots = true;
     room

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chat_session::UserAttribute;
-use chat_state::command::Fact;
+use chat_state::{access::SignInRules, command::Fact};
 use contract::sign_in_rules::{EMAIL_VERIFIED_CLAIMS, email_domain};
 use serde_json::{Map, Value};
 
@@ -61,10 +61,9 @@ impl Claims {
 
     /// Hashes the user's claims into [`Fact`]s, which the sign-in rules are matched against.
     ///
-    /// `claim_names` lists the claims that the rules refer to, and `wanted` lists the facts that the rules test
-    /// for. Other facts are omitted. The exception is the email address, which is always included so that a
+    /// Facts that no rule refers to are omitted. The exception is the email address, which is always included so that a
     /// new email rule does not force users to sign in again.
-    pub(super) fn facts(&self, claim_names: &BTreeSet<String>, wanted: &BTreeSet<Fact>) -> BTreeSet<Fact> {
+    pub(super) fn facts(&self, rules: &SignInRules) -> BTreeSet<Fact> {
         let (mut facts, mut others) = (BTreeSet::new(), Vec::new());
         if let Some((email, domain)) =
             self.text("email").and_then(|email| Some((email, email_domain(email)?)))
@@ -76,12 +75,12 @@ impl Claims {
             let wildcard_domains = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
             others.extend(wildcard_domains.map(|pattern| UserAttribute::Domain(&pattern).to_fact()));
         }
-        for name in claim_names {
+        for name in &rules.claim_names {
             others.extend(
                 self.values(name).map(|value| UserAttribute::Claim { name, value: &value }.to_fact()),
             );
         }
-        facts.extend(others.into_iter().filter(|fact| wanted.contains(fact)));
+        facts.extend(others.into_iter().filter(|fact| rules.refers_to(fact)));
         facts
     }
 }
@@ -100,7 +99,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::accounts::identity_provider::policy::Policy;
 
     fn claims(all: &Value) -> Claims {
         Claims { subject: "1".into(), all: all.as_object().unwrap().clone() }
@@ -109,8 +107,8 @@ mod tests {
     fn matches_rule(rule: &str, claims: &Claims) -> bool {
         let text =
             format!("accounts: {{oidc: {{issuer: 'https://a.example', clientId: c, allow: [{rule}]}}}}");
-        let policy = Policy::from_config(&serde_yaml::from_str(&text).unwrap()).unwrap();
-        policy.rules.admits(&policy.facts(claims))
+        let rules = chat_session::compile_sign_in_rules(&serde_yaml::from_str(&text).unwrap());
+        rules.admits(&claims.facts(&rules))
     }
 
     #[test]

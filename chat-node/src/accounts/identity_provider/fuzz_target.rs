@@ -39,7 +39,10 @@ pub fn identity_token(input: &[u8]) {
     let signature = URL_SAFE_NO_PAD.encode(key.sign(message.as_bytes()));
     let Ok(claims) = verify(&format!("{message}.{signature}")) else { return };
     assert!(claims.text("sub").is_some_and(|subject| !subject.is_empty()), "the token is for nobody");
-    assert!(!policy.map_to_user(&claims).identities.is_empty(), "a person has no identity");
+    assert!(
+        !policy.map_to_user(&policy.configured_rules, &claims).identities.is_empty(),
+        "a person has no identity"
+    );
     let account = claims.text("preferred_username").and_then(|name| derive_nick(name, NICK_LENGTH));
     assert!(
         account.is_none_or(|account| name::is_valid_nick(&account, NICK_LENGTH)),

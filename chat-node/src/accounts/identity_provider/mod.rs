@@ -14,6 +14,7 @@ use std::{
 };
 
 use chat_session::{JobOwner, ProviderUser, TokenJob};
+use chat_state::access::SignInRules;
 use contract::{config, sign_in_rules::may_contain_email};
 use tokio::sync::oneshot;
 
@@ -44,6 +45,9 @@ const VERIFIER_THREAD_COUNT: usize = 4;
 const PROVIDER_UNAVAILABLE_MESSAGE: &str =
     "The identity provider does not answer at the moment, please try again in a minute";
 
+const PROVIDER_REPLACED_MESSAGE: &str = "The room's identity provider has changed, and this node still has the previous \
+    one: try again in a minute, or reconnect to reach another node";
+
 /// A handle to the thread pool that verifies tokens. The threads exit when the last handle is dropped.
 #[derive(Clone)]
 pub(crate) struct TokenVerifier(Option<Arc<FairPool<Task>>>);
@@ -69,7 +73,7 @@ impl TokenVerifier {
         let Some(pool) = &self.0 else { return };
         let (owner, reply_to) = (job.owner.clone(), reply_to.clone());
         let task = move |provider: &IdentityProvider| {
-            let user = provider.authenticate(job.token());
+            let user = provider.authenticate(&job.rules, job.token());
             reply_to.send(WorkerCommand::TokenVerified(job.finish(user)));
         };
         pool.submit(owner, Box::new(task));
@@ -79,12 +83,13 @@ impl TokenVerifier {
     pub(crate) async fn authenticate(
         &self,
         owner: JobOwner,
+        rules: Arc<SignInRules>,
         token: String,
     ) -> Option<Result<ProviderUser, String>> {
         let (reply, user) = oneshot::channel();
         self.0
             .as_ref()?
-            .submit(owner, Box::new(move |provider| _ = reply.send(provider.authenticate(&token))));
+            .submit(owner, Box::new(move |provider| _ = reply.send(provider.authenticate(&rules, &token))));
         user.await.ok()
     }
 }
@@ -129,7 +134,10 @@ impl IdentityProvider {
     /// Verifies an ID token and returns the authenticated user, or an error message for the client.
     ///
     /// `tokens` is the ID token, optionally followed by an access token.
-    fn authenticate(&self, tokens: &str) -> Result<ProviderUser, String> {
+    fn authenticate(&self, rules: &SignInRules, tokens: &str) -> Result<ProviderUser, String> {
+        if rules.issuer != self.config.issuer || rules.client_id != self.config.client_id {
+            return Err(PROVIDER_REPLACED_MESSAGE.to_owned());
+        }
         let tokens = user_info::Tokens::parse(tokens);
         let key_id = token::key_id(tokens.id_token)?;
         let provider = self.metadata(key_id.as_deref()).ok_or(PROVIDER_UNAVAILABLE_MESSAGE)?;
@@ -139,7 +147,7 @@ impl IdentityProvider {
         if let Some(access_token) = tokens.bound_access_token(&claims, client_secret.as_deref())? {
             user_info::fetch_and_merge(&mut claims, &provider, access_token)?;
         }
-        Ok(self.policy().map_to_user(&claims))
+        Ok(self.policy().map_to_user(rules, &claims))
     }
 
     /// Returns the provider's signing keys and endpoints, or `None` if they have never been fetched

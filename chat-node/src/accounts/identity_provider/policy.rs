@@ -2,13 +2,16 @@
 //! used here can be reloaded at runtime.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     iter,
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use chat_session::{ProviderUser, SignInRules, UserAttribute};
-use chat_state::command::{Attestation, Fact, IdentityHash, NameSource};
+use chat_session::{ProviderUser, UserAttribute, compile_sign_in_rules};
+use chat_state::{
+    access::SignInRules,
+    command::{Attestation, IdentityHash, NameSource},
+};
 use contract::config::{self, NodeConfig};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -21,27 +24,19 @@ const ENTRA_ISSUER_PREFIX: &str = "https://login.microsoftonline.com/";
 
 pub(super) struct Policy {
     pub(super) config: config::IdentityProvider,
-    pub(super) rules: SignInRules,
-    /// Names of the claims that the sign-in rules refer to.
-    rule_claims: BTreeSet<String>,
-    /// Hashes of the claim values that the sign-in rules check for.
-    rule_facts: BTreeSet<Fact>,
+    /// The rules in this node's configuration. They determine what the node asks the provider for, but not who signs in.
+    pub(super) configured_rules: Arc<SignInRules>,
     reads_email: bool,
 }
 
 impl Policy {
     pub(super) fn from_config(node: &NodeConfig) -> Option<Self> {
-        let (config, rules) = (node.accounts.oidc.clone()?, SignInRules::from_config(node));
-        let all = || node.sign_in_rules().map(|(_, rule)| rule);
-        let claims = all().flat_map(|rule| &rule.claims).flat_map(BTreeMap::keys);
         Some(Self {
-            config,
-            rule_claims: claims.map(|name| name.trim().to_owned()).collect(),
-            rule_facts: rules.referenced_facts(),
-            reads_email: all().any(|rule| {
+            config: node.accounts.oidc.clone()?,
+            configured_rules: compile_sign_in_rules(node),
+            reads_email: node.sign_in_rules().any(|(_, rule)| {
                 rule.domains.is_some() || rule.emails.is_some() || rule.requires_verified_email()
             }),
-            rules,
         })
     }
 
@@ -58,19 +53,17 @@ impl Policy {
 
     /// Returns the names of the claims that the configuration uses but that are absent from `claims`.
     pub(super) fn missing_claims<'a>(&'a self, claims: &Claims) -> Vec<&'a str> {
-        let named = iter::once(&self.config.username_claim).chain(&self.rule_claims).map(String::as_str);
-        let read = named.chain(self.id_claim()).chain(self.reads_email.then_some("email"));
+        let rules = &self.configured_rules;
+        let named = iter::once(&rules.username_claim).chain(&rules.claim_names).map(String::as_str);
+        let read = named.chain(id_claim(rules)).chain(self.reads_email.then_some("email"));
         let lacks_verification = self.reads_email && claims.is_email_verified().is_none();
         let missing = read.filter(|name| claims.get(name).is_none());
         missing.chain(lacks_verification.then_some("email_verified")).collect()
     }
 
-    pub(super) fn facts(&self, claims: &Claims) -> BTreeSet<Fact> {
-        claims.facts(&self.rule_claims, &self.rule_facts)
-    }
-
-    pub(super) fn map_to_user(&self, claims: &Claims) -> ProviderUser {
-        let id = self.id_claim().and_then(|claim| Some((claim, claims.text(claim)?)));
+    /// Maps `claims` to a user. `rules` are the rules in force, which can be newer than this node's configuration.
+    pub(super) fn map_to_user(&self, rules: &SignInRules, claims: &Claims) -> ProviderUser {
+        let id = id_claim(rules).and_then(|claim| Some((claim, claims.text(claim)?)));
         let identities_at = |issuer: &str| {
             // No issuer starts with a line feed, so a crafted subject cannot collide with an ID-claim
             // identity.
@@ -79,50 +72,28 @@ impl Policy {
             texts.map(|text| IdentityHash(Sha256::digest(text).into()))
         };
         let is_own = |subject: &str| subject == claims.subject || id.is_some_and(|(_, id)| id == subject);
-        let link = self.config.links.iter().flatten().find(|(_, subject)| is_own(subject.trim()));
+        let link = rules.links.iter().find(|(_, subject)| is_own(subject.trim()));
         // Clamp the issue time, so that a token dated in the future does not take precedence over later
         // tokens.
         let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let issued_at_s = claims.get("iat").and_then(Value::as_f64).map_or(now_s, |at| now_s.min(at as u64));
-        let facts = self.facts(claims);
-        if !self.rules.admits(&facts) {
+        let facts = claims.facts(rules);
+        if !rules.admits(&facts) {
             self.log_rejection(claims);
         }
         let email = claims.text("email").map(|email| UserAttribute::Email(email).to_fact());
         ProviderUser {
             subject: claims.subject.clone(),
-            identities: identities_at(&self.config.issuer).collect(),
-            former_identities: (self.config.previous_issuers.iter())
+            identities: identities_at(&rules.issuer).collect(),
+            former_identities: (rules.previous_issuers.iter())
                 .flat_map(|issuer| identities_at(issuer.trim()))
                 .collect(),
             account: link
-                .map_or_else(|| self.username(claims), |(name, _)| Ok((name.clone(), NameSource::Link))),
-            display_name: display_name(claims, claims.text(&self.config.username_claim)),
+                .map_or_else(|| username(rules, claims), |(name, _)| Ok((name.clone(), NameSource::Link))),
+            display_name: display_name(claims, claims.text(&rules.username_claim)),
             email: email.filter(|email| facts.contains(email)),
             attestation: Attestation { facts, issued_at_s },
         }
-    }
-
-    fn id_claim(&self) -> Option<&str> {
-        let default = self.config.issuer.starts_with(ENTRA_ISSUER_PREFIX).then_some("oid");
-        self.config.id_claim.as_deref().map(str::trim).or(default)
-    }
-
-    fn username(&self, claims: &Claims) -> Result<(String, NameSource), String> {
-        let claim = &self.config.username_claim;
-        // Fall back to the email address only if allow rules are set. Without rules, the missing claim may be
-        // all that keeps outsiders out of the room.
-        let falls_back_to_email = *claim == config::default_username_claim() && self.config.allow.is_some();
-        let username = claims.text(claim).or_else(|| claims.text("email").filter(|_| falls_back_to_email));
-        let username = username.ok_or_else(|| {
-            format!(
-                "The token does not have the claim {claim}: an administrator can set another usernameClaim"
-            )
-        })?;
-        Ok((
-            username.to_owned(),
-            if username.contains('@') { NameSource::EmailAddress } else { NameSource::Username },
-        ))
     }
 
     fn log_rejection(&self, claims: &Claims) {
@@ -137,6 +108,26 @@ impl Policy {
             "rejected a sign-in that matches no rule in accounts.oidc.allow"
         );
     }
+}
+
+fn id_claim(rules: &SignInRules) -> Option<&str> {
+    let default = rules.issuer.starts_with(ENTRA_ISSUER_PREFIX).then_some("oid");
+    rules.id_claim.as_deref().map(str::trim).or(default)
+}
+
+fn username(rules: &SignInRules, claims: &Claims) -> Result<(String, NameSource), String> {
+    let claim = &rules.username_claim;
+    // Fall back to the email address only if allow rules are set. Without rules, the missing claim may be
+    // all that keeps outsiders out of the room.
+    let falls_back_to_email = *claim == config::default_username_claim() && !rules.allow.is_empty();
+    let username = claims.text(claim).or_else(|| claims.text("email").filter(|_| falls_back_to_email));
+    let username = username.ok_or_else(|| {
+        format!("The token does not have the claim {claim}: an administrator can set another usernameClaim")
+    })?;
+    Ok((
+        username.to_owned(),
+        if username.contains('@') { NameSource::EmailAddress } else { NameSource::Username },
+    ))
 }
 
 /// Returns the user's full name from the name claims. Falls back to the username if it contains a space or a non-ASCII
@@ -155,6 +146,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn claims_are_mapped_by_the_rules_in_force_and_not_by_the_configuration() {
+        let config = |group: &str, links: Value| -> NodeConfig {
+            let allow = json!([{"claims": {group: ["staff"]}}]);
+            let oidc =
+                json!({"issuer": "https://a.example", "clientId": "c", "allow": allow, "links": links});
+            serde_json::from_value(json!({"accounts": {"oidc": oidc}})).unwrap()
+        };
+        let outdated = Policy::from_config(&config("groups", json!({"root": "1"}))).unwrap();
+        let rules = compile_sign_in_rules(&config("roles", json!({})));
+        let all = json!({"preferred_username": "ann", "roles": ["staff"]});
+        let user = outdated
+            .map_to_user(&rules, &Claims { subject: "1".into(), all: all.as_object().unwrap().clone() });
+        assert!(rules.admits(&user.attestation.facts));
+        assert_eq!(user.account, Ok(("ann".to_owned(), NameSource::Username)));
+    }
 
     #[test]
     fn the_display_name_comes_from_the_best_claim() {

@@ -3,11 +3,12 @@
 //! The log has several variants for some actions, because released variants never change. `stored_commands.rs`
 //! converts between the two forms.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use chat_features::FeatureLevel;
 
 use crate::{
+    access::{AccessPolicy, FileTime, PolicyVersion},
     command::{
         AttachSession, Attestation, AttestedUser, Credentials, DisconnectAction, FileCommand, Fingerprint,
         HostKey, IdentityHash, MemoryShortage, OpenSession, PasswordKeys, Preference, ProviderProfile,
@@ -72,6 +73,12 @@ pub enum DirectoryAction<'a> {
     ManageAccount {
         account: &'a str,
         credentials: Option<&'a Credentials>,
+        /// The time of the change to the account's file, which older commands do not record.
+        changed_at: Option<FileTime>,
+    },
+    SetAccessPolicy {
+        version: PolicyVersion,
+        policy: &'a Arc<AccessPolicy>,
     },
     ForgetAccount {
         account: AccountNumber,

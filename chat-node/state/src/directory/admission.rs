@@ -1,5 +1,5 @@
 //! The part of the admission check that depends only on the state: suspensions, account bans and revoked tokens. The
-//! session layer adds the rules from the node's configuration.
+//! session layer adds the rules of the access policy.
 
 use chat_features::Feature;
 use serde::{Deserialize, Serialize};

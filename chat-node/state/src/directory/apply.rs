@@ -149,9 +149,13 @@ impl Directory {
             DirectoryAction::RegisterBeforeOpen { request, account, password } => {
                 self.register_before_open(request, account, password)
             }
-            DirectoryAction::ManageAccount { account, credentials } => {
+            DirectoryAction::ManageAccount { account, credentials, changed_at: None } => {
                 self.manage_account(account, credentials)
             }
+            DirectoryAction::ManageAccount { account, credentials, changed_at: Some(changed_at) } => {
+                self.apply_account_file(account, credentials, changed_at)
+            }
+            DirectoryAction::SetAccessPolicy { version, policy } => self.set_access_policy(version, policy),
             DirectoryAction::ForgetAccount { account } => self.forget_account(account),
             DirectoryAction::ConfirmErasure { users } => self.confirm_erasure(users),
             DirectoryAction::Attest { identity, attestation } => self.attest(identity, attestation),
@@ -256,6 +260,9 @@ impl Directory {
                 if enables(Feature::AccessRevocation) {
                     self.record_existing_guests();
                     self.record_missing_operator_accounts();
+                }
+                if enables(Feature::ReplicatedAccess) {
+                    self.record_times_of_existing_locks();
                 }
                 self.generate_data_id();
                 self.detached = DetachedSessions::from_state(&self.state, &self.hidden_hosts);

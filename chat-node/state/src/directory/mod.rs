@@ -7,7 +7,7 @@
 //!   `preferences.rs`, `profiles.rs`.
 //! - Sign-in methods: `certificates.rs`, `devices.rs`, `account_links.rs`, and for identity providers
 //!   `attestations.rs`.
-//! - Who may connect: `admission.rs`, `suspensions.rs`, `shared_password.rs`.
+//! - Who may connect: `admission.rs`, `suspensions.rs`, `shared_password.rs`, `access_sources.rs`.
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
@@ -16,6 +16,7 @@
 //! - Push notifications: `push.rs`.
 
 mod absent_users;
+mod access_sources;
 mod account_links;
 mod account_numbers;
 mod accounts;
@@ -59,6 +60,10 @@ use std::{
 use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
+use self::{
+    access_sources::AccessSources, away::AwaySessions, detached_sessions::DetachedSessions,
+    memory_shortages::MemoryShortages, preferences::Preferences, profiles::Profiles,
+};
 pub use self::{
     accounts::{Account, AccountKind, Accounts},
     action::{DirectoryAction, Proof, SignIn, UserAction},
@@ -76,10 +81,6 @@ pub use self::{
     snapshot::Snapshot,
     stored_commands::CommandEncoder,
     tolerance::Tolerance,
-};
-use self::{
-    away::AwaySessions, detached_sessions::DetachedSessions, memory_shortages::MemoryShortages,
-    preferences::Preferences, profiles::Profiles,
 };
 use crate::{
     channels::MAX_FORGOTTEN_USERS,
@@ -117,6 +118,7 @@ pub struct Directory {
     profiles: Profiles,
     files: FileList,
     memory_shortages: MemoryShortages,
+    access_sources: AccessSources,
     pub(crate) replay_buffer: ReplayBuffer,
     /// Maps each case-folded nick to its owner, including users that are being removed from the room. Rebuilt
     /// when a snapshot is loaded.
@@ -277,6 +279,7 @@ impl Directory {
             profiles: Profiles::default(),
             files: FileList::default(),
             memory_shortages: MemoryShortages::new(),
+            access_sources: AccessSources::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             nicks: SharedMap::default(),
             tokens: BTreeMap::new(),

@@ -66,6 +66,7 @@ impl Directory {
             self.end_incarnation(incarnation);
         }
         self.tolerance = None;
+        self.access_sources.reset_versions();
         self.files.mark_restored(lineage);
         self.state.common.move_to_new_log(index, lineage);
     }

@@ -6,9 +6,9 @@ use chat_features::{Feature, FeatureLevel};
 
 use crate::{
     directory::{
-        Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
-        detached_sessions::DetachedSessions, memory_shortages::MemoryShortages, preferences::Preferences,
-        profiles::Profiles,
+        Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance,
+        access_sources::AccessSources, away::AwaySessions, detached_sessions::DetachedSessions,
+        memory_shortages::MemoryShortages, preferences::Preferences, profiles::Profiles,
     },
     event::Event,
     ids::{Index, Lineage, Position},
@@ -36,6 +36,7 @@ pub struct Snapshot {
     profiles: Profiles,
     files: FileList,
     memory_shortages: MemoryShortages,
+    access_sources: AccessSources,
     replay_buffer: ReplayBuffer,
 }
 
@@ -161,6 +162,9 @@ impl Snapshot {
             let Accounts { suspensions, token_cutoffs, shared_password_guests, .. } = &self.accounts;
             encode_extension(&mut bytes, &(suspensions, token_cutoffs, shared_password_guests));
         }
+        if self.level().supports(Feature::ReplicatedAccess) {
+            encode_extension(&mut bytes, &self.access_sources);
+        }
         bytes
     }
 }
@@ -180,6 +184,7 @@ impl Directory {
             profiles: self.profiles.clone(),
             files: self.files.clone(),
             memory_shortages: self.memory_shortages.clone(),
+            access_sources: self.access_sources.clone(),
             replay_buffer: self.replay_buffer.clone(),
         }
     }
@@ -218,6 +223,7 @@ impl Directory {
         let profiles = decode_extension(level.supports(Feature::Profiles), &mut added)?;
         (accounts.suspensions, accounts.token_cutoffs, accounts.shared_password_guests) =
             decode_extension(level.supports(Feature::AccessRevocation), &mut added)?;
+        let access_sources = decode_extension(level.supports(Feature::ReplicatedAccess), &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));
@@ -250,6 +256,7 @@ impl Directory {
             profiles,
             files,
             memory_shortages,
+            access_sources,
             replay_buffer,
             nicks,
             tokens,

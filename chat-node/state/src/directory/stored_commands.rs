@@ -3,8 +3,9 @@
 use chat_features::{Feature, FeatureLevel};
 
 use crate::{
+    access::FileTime,
     command::{
-        AttestedUser, DirectoryCommand, DisconnectAction, HostKey, OpenSession, ProviderCommand,
+        AttestedUser, Credentials, DirectoryCommand, DisconnectAction, HostKey, OpenSession, ProviderCommand,
         ProviderProfile, QuitCause, SignInProof, SignedIn,
     },
     compatibility,
@@ -36,6 +37,19 @@ impl CommandEncoder {
             DirectoryCommand::OpenWithIdentity { signed_in, host_key, open }
         } else {
             DirectoryCommand::Open(open)
+        }
+    }
+
+    pub fn manage_account(
+        self,
+        account: String,
+        credentials: Option<Credentials>,
+        changed_at: FileTime,
+    ) -> DirectoryCommand {
+        if self.level.supports(Feature::ReplicatedAccess) {
+            DirectoryCommand::ApplyAccountFile { account, credentials, changed_at }
+        } else {
+            DirectoryCommand::ManageAccount { account, credentials }
         }
     }
 
@@ -151,7 +165,15 @@ impl<'a> From<&'a DirectoryCommand> for DirectoryAction<'a> {
                 Self::RegisterBeforeOpen { request: *request, account, password }
             }
             Stored::ManageAccount { account, credentials } => {
-                Self::ManageAccount { account, credentials: credentials.as_ref() }
+                Self::ManageAccount { account, credentials: credentials.as_ref(), changed_at: None }
+            }
+            Stored::ApplyAccountFile { account, credentials, changed_at } => Self::ManageAccount {
+                account,
+                credentials: credentials.as_ref(),
+                changed_at: Some(*changed_at),
+            },
+            Stored::SetAccessPolicy { version, policy } => {
+                Self::SetAccessPolicy { version: *version, policy }
             }
             Stored::ForgetAccount { account } => Self::ForgetAccount { account: *account },
             Stored::ConfirmErasure { users } => Self::ConfirmErasure { users },

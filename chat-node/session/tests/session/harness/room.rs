@@ -1,4 +1,5 @@
-//! A test room with one node and one worker. It runs the session layer on in-memory logs.
+//! A test room with one node and one worker, and optionally a second node without clients.
+//! It runs the session layer on in-memory logs.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -11,6 +12,7 @@ use chat_session::{
     SessionConfig, SettingsRevision, UserAttribute, Worker, derive_password_keys,
 };
 use chat_state::{
+    access::FileTime,
     channels::ChannelShard,
     command::{Attestation, Command, Credentials, DirectoryCommand, IdentityHash, NameSource},
     directory::Directory,
@@ -21,7 +23,7 @@ use chat_state::{
 };
 use contract::config::{ConnectionLimits, NodeConfig};
 
-use self::{capture::LogCapture, disk::Disk};
+use self::{capture::LogCapture, disk::Disk, other_node::OtherNode};
 use super::random::Seeded;
 
 #[path = "../../../../state/tests/state/room/capture.rs"]
@@ -29,6 +31,8 @@ mod capture;
 // Other crates include this file by its path.
 #[path = "disk.rs"]
 mod disk;
+#[path = "other_node.rs"]
+mod other_node;
 
 /// Start time of every room, in Unix milliseconds: 2026-01-01 12:00 UTC.
 const START_MS: u64 = 1_767_268_800_000;
@@ -38,7 +42,9 @@ const SNAPSHOT_EVERY_LINES: u64 = 11;
 pub(crate) struct Room {
     pub(crate) worker: Worker,
     pub(crate) background_jobs: BackgroundJobs,
-    config: SessionConfig,
+    other_node: Option<OtherNode>,
+    /// The configuration with which the node next starts.
+    pub(crate) config: SessionConfig,
     /// The settings with which the node next starts.
     pub(crate) settings: Settings,
     /// The maximum feature level to which the node raises the room.
@@ -95,10 +101,13 @@ impl Room {
             limits,
             contact: Some("chat@example.org".into()),
             hide_addresses: false,
-            stay_signed_in_ms: 0,
+            changed_at: FileTime(START_MS),
             ..SessionConfig::new(&NodeConfig::default(), 1)
         };
+        config.access.stay_signed_in_ms = 0;
+        config.access.has_account_files = true;
         change(&mut config);
+        let (initial_settings, revision) = versioned_settings(&settings, &config);
         let level = level.min(capture::max_initial_level());
         let channels =
             (1..=shards).map(|shard| ChannelShard::new(ShardId(shard), shards, Lineage(0))).collect();
@@ -112,8 +121,9 @@ impl Room {
             entries: Vec::new(),
             capture: LogCapture::new(shards),
             worker,
-            background_jobs: BackgroundJobs::new(MemberId(1), settings.clone(), SettingsRevision::Automatic)
+            background_jobs: BackgroundJobs::new(MemberId(1), initial_settings, revision)
                 .with_max_level(level),
+            other_node: None,
             config,
             settings,
             level,
@@ -210,9 +220,10 @@ impl Room {
         for (shard, entry) in &self.entries {
             self.worker.on_committed(*shard, entry, self.now);
         }
-        let settings = self.settings.clone();
-        self.background_jobs = BackgroundJobs::new(self.member, settings, SettingsRevision::Automatic)
-            .with_max_level(self.level);
+        self.other_node = None;
+        let (settings, revision) = versioned_settings(&self.settings, &self.config);
+        self.background_jobs =
+            BackgroundJobs::new(self.member, settings, revision).with_max_level(self.level);
         self.closed.clear();
         self.left.clear();
         for log in self.logs.values_mut() {
@@ -295,6 +306,7 @@ impl Room {
             if self.now.monotonic_ms.is_multiple_of(1000) {
                 let jobs = self.background_jobs.tick(&self.worker, self.now);
                 self.enqueue(jobs);
+                self.tick_other_node();
             }
             self.run_until_idle();
         }
@@ -345,13 +357,12 @@ impl Room {
 
     /// Simulates a restart of the store by starting a new lineage (log history) in every shard.
     pub(crate) fn begin_lineage(&mut self, lineage: Lineage) {
-        for (shard, log) in &mut self.logs {
+        for shard in self.logs.keys().copied().collect::<Vec<_>>() {
+            let log = self.logs.get_mut(&shard).expect("a shard of the room");
             log.last = Index(log.last.0 + 1);
             let proposals = vec![Proposal::begin_lineage(lineage)];
             let entry = Arc::new(Entry { index: log.last, time_ms: self.now.unix_ms, proposals });
-            self.worker.on_committed(*shard, &entry, self.now);
-            self.capture.push(*shard, &entry);
-            self.entries.push((*shard, Arc::clone(&entry)));
+            self.deliver(shard, entry);
         }
         self.run_until_idle();
     }
@@ -393,16 +404,25 @@ impl Room {
             command: Command::Directory(command),
         });
         let entry = Arc::new(log.next_entry(node, self.now.unix_ms));
-        self.worker.on_committed(ShardId::DIRECTORY, &entry, self.now);
-        self.capture.push(ShardId::DIRECTORY, &entry);
-        self.entries.push((ShardId::DIRECTORY, entry));
+        self.deliver(ShardId::DIRECTORY, entry);
+    }
+
+    fn deliver(&mut self, shard: ShardId, entry: Arc<Entry>) {
+        self.worker.on_committed(shard, &entry, self.now);
+        if let Some(other) = &mut self.other_node {
+            other.worker.on_committed(shard, &entry, self.now);
+        }
+        self.capture.push(shard, &entry);
+        self.entries.push((shard, entry));
     }
 
     /// Reloads the node's configuration and [`Self::settings`] without a restart.
     pub(crate) fn reconfigure(&mut self, change: impl FnOnce(&mut SessionConfig)) {
+        self.config.changed_at = FileTime(self.now.unix_ms.max(self.config.changed_at.0 + 1));
         change(&mut self.config);
         self.worker.reconfigure(self.config.clone());
-        self.background_jobs.set_settings(self.settings.clone(), SettingsRevision::Automatic);
+        let (settings, revision) = versioned_settings(&self.settings, &self.config);
+        self.background_jobs.set_settings(settings, revision);
     }
 
     /// Passes the node a scan of the account files.
@@ -458,19 +478,23 @@ impl Room {
             let mut bytes = Vec::new();
             entry.encode(&mut bytes);
             assert_eq!(Entry::decode(&bytes).as_ref(), Ok(&*entry), "entries survive their bytes");
-            self.worker.on_committed(*shard, &entry, self.now);
-            self.capture.push(*shard, &entry);
-            self.entries.push((*shard, Arc::clone(&entry)));
-            if self.repeats_entries {
+            let again = self.repeats_entries.then(|| {
                 log.last.0 += 1;
-                let again =
-                    Entry { index: log.last, time_ms: entry.time_ms, proposals: entry.proposals.clone() };
-                let again = Arc::new(again);
-                self.worker.on_committed(*shard, &again, self.now);
-                self.capture.push(*shard, &again);
-                self.entries.push((*shard, again));
+                Entry { index: log.last, time_ms: entry.time_ms, proposals: entry.proposals.clone() }
+            });
+            let shard = *shard;
+            for entry in [entry].into_iter().chain(again.map(Arc::new)) {
+                self.deliver(shard, entry);
             }
         }
+    }
+}
+
+/// Returns `settings` with the revision of `config`, as a node proposes them.
+fn versioned_settings(settings: &Settings, config: &SessionConfig) -> (Settings, SettingsRevision) {
+    match config.revision {
+        Some(revision) => (Settings { revision, ..settings.clone() }, SettingsRevision::Explicit),
+        None => (settings.clone(), SettingsRevision::Automatic),
     }
 }
 

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use chat_features::FeatureLevel;
 use chat_protocol::mode::parse_flood_limit;
-use chat_session::{ClientInfo, ConnectionId, DeclaredModes, Framing};
+use chat_session::{ClientInfo, ConnectionId, Framing};
 use chat_state::{
+    access::DeclaredModes,
     command::{Fingerprint, FloodLimit},
     ids::Lineage,
     settings::{DeclaredChannel, Settings},
@@ -128,18 +129,18 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
     fn start(settings: &[(String, String)]) -> Result<Self, String> {
         let options = Options::new(settings)?;
         let mut room = Room::new(SHARDS, options.settings, options.limits, options.level, |config| {
-            config.account_required = options.account_required;
-            config.guest_account = options.guest_account;
+            config.access.account_required = options.account_required;
+            config.access.guest_account = options.guest_account;
             config.identity_provider = options.identity_provider;
-            config.stay_signed_in_ms = options.stay_signed_in_ms;
+            config.access.stay_signed_in_ms = options.stay_signed_in_ms;
             config.offline_messages = options.offline_messages;
             config.keep_channels = options.keep_channels;
             config.registered_channels_per_account = options.registered_channels;
             config.hide_addresses = options.hide_addresses;
-            config.account_registration = options.account_registration;
-            config.server_operators = options.server_operators;
-            config.channel_operators = options.channel_operators;
-            config.channel_modes = options.channel_modes;
+            config.access.account_registration = options.account_registration;
+            config.access.server_operators = options.server_operators;
+            config.access.channel_operators = options.channel_operators;
+            config.access.channel_modes = options.channel_modes;
         });
         if !options.shared_log {
             room.worker.set_local_log();
@@ -237,7 +238,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
                 room.settings.channels.retain(|channel| channel.name != name);
                 room.settings.channels.push(DeclaredChannel { name: name.clone(), topic: String::new() });
                 room.reconfigure(|config| {
-                    config.channel_operators.insert(name, words.collect());
+                    config.access.channel_operators.insert(name, words.collect());
                 });
             }
             "hang-up" => room.worker.mark_hung_up(connection_id(client.ok_or("there is no such client")?)),

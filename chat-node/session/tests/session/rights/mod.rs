@@ -6,6 +6,7 @@
 //! - `clients/`: sends the steps as IRC commands.
 //! - `run.rs`, `checks/`: the comparison after each step.
 //! - `coverage.rs`: the cases that the runs must include.
+//! - `outdated_nodes.rs`: runs in which the nodes have different files.
 //! - `report.rs`: shrinks a failing run and describes it.
 //!
 //! Long runs mix many users and channels, and check a sample after each step. Short runs (*stories*) grant and revoke the
@@ -18,6 +19,7 @@ mod clients;
 mod coverage;
 mod generator;
 mod model;
+mod outdated_nodes;
 mod report;
 mod run;
 mod steps;
@@ -56,8 +58,12 @@ const SCENES_BEFORE_UPGRADE: usize = 80;
 fn joins_and_reads_match_the_permission_model() {
     let (mut results, mut most_presences) = (Results::default(), 0);
     for seed in seeds() {
-        let mut run =
-            Run::new(Setup { shards: shards(seed), awaits_upgrade: seed % 5 == 3, watched_channel: None });
+        let mut run = Run::new(Setup {
+            shards: shards(seed),
+            awaits_upgrade: seed % 5 == 3,
+            watched_channel: None,
+            has_revisions: false,
+        });
         let result = run_seed(&mut run, seed, &mut most_presences);
         results.add(seed, run, result);
     }
@@ -78,6 +84,7 @@ fn every_right_ends_with_its_source() {
                 shards: shards(seed),
                 awaits_upgrade: false,
                 watched_channel: Some(story.channel),
+                has_revisions: false,
             });
             let result = run_story(&mut run, &mut story);
             results.add(seed, run, result);

@@ -20,6 +20,8 @@ const READ_ALL_EVERY: usize = 120;
 pub(crate) struct Setup {
     pub(crate) shards: u16,
     pub(crate) awaits_upgrade: bool,
+    /// Whether the configuration files have a `revision`.
+    pub(crate) has_revisions: bool,
     /// A channel that all clients try to read in every way after each step. Without it, only a sample is checked.
     pub(crate) watched_channel: Option<Name>,
 }
@@ -51,11 +53,11 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub(crate) fn new(setup @ Setup { shards, awaits_upgrade, .. }: Setup) -> Self {
+    pub(crate) fn new(setup @ Setup { shards, awaits_upgrade, has_revisions, .. }: Setup) -> Self {
         Self {
             setup,
             model: Model::new(awaits_upgrade),
-            clients: Clients::new(shards, awaits_upgrade),
+            clients: Clients::new(shards, awaits_upgrade, has_revisions),
             steps: Vec::new(),
             decisive: BTreeSet::new(),
             written_to: None,

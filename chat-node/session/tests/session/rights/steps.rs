@@ -53,6 +53,14 @@ pub(crate) enum Step {
     AdministerAndRestart(Change),
     /// Like `Administer`, but a `JOIN` that the device has sent earlier is committed only after the change.
     AdministerDuringJoin(Change, Device, Name),
+    /// Like `Administer`, but only a second node gets the changed files. The clients' node keeps its files, also when it
+    /// restarts, until a later change reaches it.
+    AdministerOnOtherNode(Change),
+    /// Starts the second node with the files from before the given number of changes.
+    StartOutdatedNode {
+        changes_ago: usize,
+    },
+    StopOtherNode,
     /// A server operator makes an account the founder of a channel.
     TransferChannel {
         channel: Name,

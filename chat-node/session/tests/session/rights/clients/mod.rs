@@ -11,7 +11,10 @@ use chat_session::{ConnectionId, HookAddressees, HookPost, HookRate, PushMessage
 use chat_state::settings::Settings;
 use contract::{config::ConnectionLimits, duration::Span, push::Push};
 
-use self::{administrator::lifetime_ms, sign_in::Secrets};
+use self::{
+    administrator::{Files, Reader, lifetime_ms},
+    sign_in::Secrets,
+};
 use super::{
     model::MessageNumber,
     steps::{
@@ -40,6 +43,11 @@ pub(crate) struct Clients {
     settings: BTreeSet<Setting>,
     /// The managed accounts that are in the Secret.
     secret_entries: BTreeSet<Name>,
+    /// Every version of the administrator's files, oldest first.
+    files: Vec<Files>,
+    /// The index of the version that the clients' node has.
+    loaded_files: usize,
+    has_revisions: bool,
     /// The messages that the room has offered to the push thread.
     pub(crate) push_messages: BTreeMap<MessageNumber, PushMessage>,
     msgids: BTreeMap<MessageNumber, String>,
@@ -119,7 +127,7 @@ pub(crate) struct Context {
 }
 
 impl Clients {
-    pub(crate) fn new(shards: u16, awaits_upgrade: bool) -> Self {
+    pub(crate) fn new(shards: u16, awaits_upgrade: bool, has_revisions: bool) -> Self {
         let settings = Settings {
             resume_window_ms: RESUME_WINDOW_MS,
             history_max_age_ms: YEAR_S * 1000,
@@ -133,7 +141,7 @@ impl Clients {
         let level = if awaits_upgrade { LEVEL_BEFORE_RULES } else { FeatureLevel::SUPPORTED };
         let room = Room::new(shards, settings, limits, level, |config| {
             config.identity_provider = Some("https://login.test".into());
-            config.stay_signed_in_ms = lifetime_ms(DEVICE_TOKEN_LIFETIME_WINDOWS);
+            config.access.stay_signed_in_ms = lifetime_ms(DEVICE_TOKEN_LIFETIME_WINDOWS);
             config.push = Some(Push { allowed_hosts: vec!["push.invalid".into()], ..Push::default() });
         });
         let mut clients = Self {
@@ -142,12 +150,14 @@ impl Clients {
             secrets: Secrets::default(),
             settings: INITIAL_SETTINGS.into(),
             secret_entries: MANAGED_ACCOUNTS.into(),
+            files: Vec::new(),
+            loaded_files: 0,
+            has_revisions,
             push_messages: BTreeMap::new(),
             msgids: BTreeMap::new(),
             sent: Vec::new(),
         };
-        clients.load_settings();
-        clients.load_secret();
+        clients.write_files(Reader::NodeOfClients);
         clients.room.advance_time(REVOCATION_MS);
         clients
     }
@@ -157,16 +167,24 @@ impl Clients {
             Step::Connect { device, nick, sign_in } => self.connect(device, nick, sign_in),
             Step::By(device, action) => self.act(device, action, context),
             Step::Resume(device) => self.resume(device),
-            Step::Administer(change) => self.administer(change),
+            Step::Administer(change) => self.administer(change, Reader::NodeOfClients),
+            Step::AdministerOnOtherNode(change) => self.administer(change, Reader::OtherNode),
+            Step::StartOutdatedNode { changes_ago } => {
+                self.start_other_node(self.files.len().saturating_sub(1 + changes_ago));
+            }
+            Step::StopOtherNode => {
+                self.sent.push("the other node stops".into());
+                self.room.stop_other_node();
+            }
             Step::AdministerDuringJoin(change, device, channel) => {
                 self.room.pause_logs(false, true);
                 self.send(device, &format!("JOIN {channel}"));
-                self.administer(change);
+                self.administer(change, Reader::NodeOfClients);
                 self.room.advance_time(REVOCATION_MS);
                 self.room.pause_logs(false, false);
             }
             Step::AdministerAndRestart(change) => {
-                self.administer(change);
+                self.administer(change, Reader::NodeOfClients);
                 self.replace_node("restart", Room::restart);
             }
             Step::TransferChannel { channel, account } => {

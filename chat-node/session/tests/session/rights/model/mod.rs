@@ -189,7 +189,8 @@ impl Model {
                 session.is_connected = true;
                 session.is_lost_to_outage = false;
             }
-            Step::Administer(change) => self.administer(change)?,
+            Step::Administer(change) | Step::AdministerOnOtherNode(change) => self.administer(change)?,
+            Step::StartOutdatedNode { .. } | Step::StopOtherNode => {}
             Step::AdministerDuringJoin(change, device, name) => {
                 // The change may be impossible, and must then leave the model as it was.
                 let mut next = self.clone();

@@ -95,6 +95,8 @@ fn a_room_logs_each_event_once_at_any_log_level() {
         "operator.grant success ann -",
         "operator.revoke success - ann",
         "server.setting success - accounts.operators",
+        "session.revoke success - ben",
+        "session.revoke success - ben",
         "sign-in success ann -",
         "sign-in success ben -",
         "sign-in success ben -",

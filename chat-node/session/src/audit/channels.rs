@@ -8,7 +8,7 @@ use chat_state::{
         action::{ChannelAction, Join, Redact, ServerAction, UserAction},
     },
     command::{ChannelFlag, ModeChange, Target},
-    ids::{ChannelId, PersonId},
+    ids::{ChannelId, PersonId, UserId},
 };
 
 use crate::{
@@ -105,6 +105,7 @@ fn describe_user_action<'a>(
         UserAction::Mode { channel, changes, .. } => {
             return Some(Draft::Modes(event_in(channel, AuditAction::ChangeMode)?, changes));
         }
+        UserAction::Kick(kick) if is_kick_logged(room, kick.channel, kick.target) => return None,
         UserAction::Kick(kick) => {
             AuditEvent { target: user_name(room, kick.target), ..event_in(kick.channel, AuditAction::Kick)? }
                 .with_detail(kick.target_nick)
@@ -155,6 +156,7 @@ fn describe_server_action(
     match action {
         ServerAction::GrantRank { channel, user, .. }
         | ServerAction::SetProviderRank { channel, user, .. } => rank_change(channel, user),
+        ServerAction::SyncMember(sync) if is_kick_logged(room, sync.channel, sync.user) => None,
         ServerAction::SyncMember(sync) => rank_change(sync.channel, sync.user),
         ServerAction::SetModes { channel, .. } => {
             Some(Draft::Modes(event_in(channel, AuditAction::ChangeMode)?, &[]))
@@ -178,6 +180,11 @@ fn describe_server_action(
         | ServerAction::ShedHistory { .. }
         | ServerAction::PostHookMessage { .. } => None,
     }
+}
+
+/// Returns whether `user` is being removed by a kick that was logged for another nick of the same account.
+fn is_kick_logged(room: &RoomView, channel: ChannelId, user: UserId) -> bool {
+    room.replicas.shard(channel.shard).is_kicked_with_account(channel, user)
 }
 
 fn is_private(channel: &Channel) -> bool {

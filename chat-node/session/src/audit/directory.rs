@@ -8,8 +8,12 @@ use chat_state::{
 use crate::{
     audit::{
         Actor, AuditAction, AuditEvent, Draft, Proposer,
-        names::{UNKNOWN_OPERATOR, account_name, denial_name, known_account, user_name},
+        names::{
+            BANNED, CREDENTIALS_CHANGED, UNKNOWN_OPERATOR, account_name, denial_name, known_account,
+            user_name,
+        },
     },
+    close::CloseReason,
     room::RoomView,
 };
 
@@ -27,7 +31,46 @@ pub(super) fn describe(
         }
         _ => None,
     };
-    describe_action(room, action, proposer).into_iter().chain(side_effect.map(Draft::IfSignedIn)).collect()
+    let closed_sessions = describe_closed_sessions(room, action, proposer);
+    let drafts =
+        [describe_action(room, action, proposer), side_effect.map(Draft::IfSignedIn), closed_sessions];
+    drafts.into_iter().flatten().collect()
+}
+
+/// Prepares the events for the sessions that `action` closes by revoking their access.
+fn describe_closed_sessions(
+    room: &RoomView,
+    action: DirectoryAction<'_>,
+    proposer: Option<&Proposer>,
+) -> Option<Draft<'static>> {
+    let directory = room.replicas.directory();
+    let of_account = |account: &str, cause| (directory.users_of_account(account), cause);
+    let (users, cause) = match action {
+        DirectoryAction::ManageAccount { account, credentials, .. } if is_lock(credentials) => {
+            of_account(account, denial_name(&CloseReason::AccountLocked))
+        }
+        DirectoryAction::User(UserAction::Suspend { account }) => {
+            of_account(account, denial_name(&CloseReason::AccountSuspended))
+        }
+        DirectoryAction::ManageAccount { account, .. }
+        | DirectoryAction::User(UserAction::ModerateAccount { account, password: Some(_) }) => {
+            of_account(account, CREDENTIALS_CHANGED)
+        }
+        DirectoryAction::User(UserAction::SetPassword { .. } | UserAction::SetCertificate { .. }) => {
+            of_account(proposer?.actor.account.as_ref()?, CREDENTIALS_CHANGED)
+        }
+        DirectoryAction::User(UserAction::Kill { user, .. }) if proposer?.enforces_ban => {
+            (vec![user], BANNED)
+        }
+        _ => return None,
+    };
+    let event = AuditEvent::new(AuditAction::RevokeSession).with_target(user_name(room, *users.first()?)?);
+    let sessions = users.iter().filter_map(|user| directory.user(*user)).flat_map(|user| &user.sessions);
+    Some(Draft::ClosedSessions(event.with_detail(cause), sessions.copied().collect()))
+}
+
+fn is_lock(credentials: Option<&Credentials>) -> bool {
+    credentials.is_none_or(|credentials| *credentials == Credentials::default())
 }
 
 fn describe_action(
@@ -64,9 +107,12 @@ fn describe_action(
         DirectoryAction::Expire { session, .. } => AuditEvent::new(AuditAction::ExpireSession)
             .with_target(account_name(room, directory.session(session)?.user)?),
         DirectoryAction::ManageAccount { account, credentials, .. } => {
-            let is_lock = credentials.is_none_or(|credentials| *credentials == Credentials::default());
-            AuditEvent::new(if is_lock { AuditAction::LockAccount } else { AuditAction::ManageAccount })
-                .with_target(account)
+            AuditEvent::new(if is_lock(credentials) {
+                AuditAction::LockAccount
+            } else {
+                AuditAction::ManageAccount
+            })
+            .with_target(account)
         }
         DirectoryAction::Attest { identity, attestation } => {
             let account = directory
@@ -140,6 +186,7 @@ fn describe_user_action(room: &RoomView, action: UserAction<'_>, proposer: &Prop
             on_account(AuditAction::DropAccount, account)
         }
         UserAction::Announce { .. } => proposer.privileged_event(AuditAction::Announce),
+        UserAction::Kill { .. } if proposer.enforces_ban => return None,
         UserAction::Kill { user, .. } => {
             AuditEvent { target: user_name(room, user), ..proposer.privileged_event(AuditAction::Kill) }
         }

@@ -12,7 +12,10 @@ pub(crate) mod event;
 pub(crate) mod names;
 pub(crate) mod privileges;
 
-use std::{collections::BTreeMap, mem};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use chat_state::{
     channels::action::ChannelAction,
@@ -33,6 +36,9 @@ use crate::room::RoomView;
 const MAX_QUEUED_EVENTS: usize = 32_768;
 /// Length of the queue at which failures are dropped, so that they cannot displace successes.
 const MAX_QUEUED_FAILURES: usize = MAX_QUEUED_EVENTS / 2;
+/// Time within which equal events count as one change that reaches an account's nicks one by one. The background jobs
+/// run once a second, so they cannot repeat a change within this time.
+const SAME_CHANGE_WINDOW_MS: u64 = 500;
 
 /// A worker's audit events, and the clients whose proposals have no outcome yet.
 #[derive(Default)]
@@ -41,6 +47,9 @@ pub(crate) struct AuditLog {
     dropped: u64,
     /// Has at most one entry for each proposal in flight. An entry can outlive its connection.
     proposers: BTreeMap<RequestKey, Proposer>,
+    /// The events that were logged once for all nicks of an account, since the monotonic time `window_start_ms`.
+    recent_account_events: BTreeSet<AuditEvent>,
+    window_start_ms: u64,
 }
 
 /// A client's identity and status at the time of its request.
@@ -50,6 +59,8 @@ pub(crate) struct Proposer {
     /// The account that grants the user's server operator status, if the user has that status.
     pub(crate) operator: Option<String>,
     pub(crate) sign_in_method: SignInMethod,
+    /// Whether the proposal disconnects a user because of the client's new server ban.
+    pub(crate) enforces_ban: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +79,8 @@ pub(crate) enum Draft<'a> {
     IfSignedIn(AuditEvent),
     /// The template for one event per effective mode change, or per requested change if the proposal is refused.
     Modes(AuditEvent, &'a [ModeChange]),
+    /// An event to log for each of the sessions that the proposal closes.
+    ClosedSessions(AuditEvent, Vec<SessionId>),
 }
 
 impl AuditLog {
@@ -159,14 +172,21 @@ impl AuditLog {
             match (draft, effect) {
                 (Draft::Always(event), _)
                 | (Draft::IfSignedIn(event), Opened { .. } | SessionOpened { .. } | AccountChanged { .. }) => {
-                    self.record(event);
+                    self.record_change(room, event);
+                }
+                (Draft::ClosedSessions(event, sessions), _) => {
+                    for session in sessions {
+                        if room.replicas.directory().session(session).is_none() {
+                            self.record(event.clone());
+                        }
+                    }
                 }
                 (Draft::Modes(template, _), ModeChanged { changes, .. }) => {
                     self.record_modes(room, &template, changes);
                 }
                 // Synchronising a member's ranks removes the member if its access has ended.
                 (Draft::Modes(template, _), Kicked { .. }) => {
-                    self.record(AuditEvent { action: AuditAction::Kick, ..template });
+                    self.record_change(room, AuditEvent { action: AuditAction::Kick, ..template });
                 }
                 (Draft::IfRefused(_) | Draft::IfSignedIn(_) | Draft::Modes(..), _) => {}
             }
@@ -180,14 +200,40 @@ impl AuditLog {
                     self.record(event.failed(reason));
                 }
                 Draft::Modes(template, changes) => self.record_modes(room, &template.failed(reason), changes),
-                Draft::IfSignedIn(_) => {}
+                Draft::IfSignedIn(_) | Draft::ClosedSessions(..) => {}
             }
         }
     }
 
     fn record_modes(&mut self, room: &RoomView, template: &AuditEvent, changes: &[ModeChange]) {
-        for change in changes {
-            self.record(channels::describe_mode_change(room, template.clone(), change));
+        let mut events: Vec<_> = changes
+            .iter()
+            .map(|change| channels::describe_mode_change(room, template.clone(), change))
+            .collect();
+        // Taking a rank from an account changes each of its nicks.
+        events.dedup();
+        for event in events {
+            self.record_change(room, event);
+        }
+    }
+
+    /// Records `event`, unless it repeats a change for another nick of the same account.
+    fn record_change(&mut self, room: &RoomView, event: AuditEvent) {
+        let has_proposal_per_nick = match event.action {
+            AuditAction::Kill => true,
+            AuditAction::ChangeRank | AuditAction::Kick | AuditAction::RevokeOperator => {
+                event.actor == Actor::default()
+            }
+            _ => false,
+        };
+        if room.now.monotonic_ms >= self.window_start_ms + SAME_CHANGE_WINDOW_MS {
+            self.recent_account_events.clear();
+        }
+        if self.recent_account_events.is_empty() {
+            self.window_start_ms = room.now.monotonic_ms;
+        }
+        if !has_proposal_per_nick || self.recent_account_events.insert(event.clone()) {
+            self.record(event);
         }
     }
 }

@@ -12,6 +12,9 @@ use crate::{close::CloseReason, room::RoomView};
 pub(crate) const NOT_PERMITTED: &str = "not-permitted";
 /// The reason for a failure that has no more specific name.
 pub(crate) const REJECTED: &str = "rejected";
+pub(super) const BANNED: &str = "banned";
+/// The cause for a session that a new password or a removed certificate has closed.
+pub(super) const CREDENTIALS_CHANGED: &str = "credentials-changed";
 /// The value of the `operator` field if the status has ended, or the feature level does not record its account.
 pub(super) const UNKNOWN_OPERATOR: &str = "*";
 
@@ -87,7 +90,7 @@ pub(super) fn refusal_name(refusal: &Refusal) -> Option<&'static str> {
         | Refusal::AccountManaged => NOT_PERMITTED,
         Refusal::InvalidToken | Refusal::TokenRevoked => "invalid-token",
         Refusal::AccountSuspended => "suspended",
-        Refusal::Banned | Refusal::BannedFromServer { .. } => "banned",
+        Refusal::Banned | Refusal::BannedFromServer { .. } => BANNED,
         Refusal::NeedsAccount | Refusal::NotSignedIn => "account-required",
         Refusal::InviteOnly => "invite-only",
         Refusal::BadKey => "wrong-key",
@@ -111,7 +114,7 @@ pub(crate) fn denial_name(reason: &CloseReason) -> &'static str {
         CloseReason::TokenRevoked => "invalid-token",
         CloseReason::AccountSuspended => "suspended",
         CloseReason::AccountLocked => "locked",
-        CloseReason::Banned(_) => "banned",
+        CloseReason::Banned(_) => BANNED,
         CloseReason::AccountRequired | CloseReason::PasswordRequired | CloseReason::GuestAccessEnded => {
             "account-required"
         }

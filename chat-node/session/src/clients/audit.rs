@@ -23,7 +23,7 @@ impl<Who> CommandContext<'_, Who> {
             address: Some(connection.client_info.host.clone()),
         };
         let operator = user.and_then(|user| operator_name(self.room, user));
-        Proposer { actor, user, operator, sign_in_method: connection.sign_in.method }
+        Proposer { actor, user, operator, sign_in_method: connection.sign_in.method, enforces_ban: false }
     }
 
     /// Logs the sign-in of a registering client whose credentials are valid.

@@ -8,6 +8,7 @@ use chat_state::{
 };
 
 use crate::{
+    audit::Proposer,
     clients::Clients,
     close::CloseReason,
     connection::{
@@ -134,7 +135,8 @@ impl CommandContext<'_> {
         let (origin, label) = (self.next_origin(), self.label);
         // The most frequent commands are never audited.
         if !matches!(kind, PendingKind::Message { .. } | PendingKind::MarkRead { .. }) {
-            self.clients.audit.track(Some(origin), &command, self.proposer());
+            let enforces_ban = matches!(kind, PendingKind::Kill { enforces_ban: true, .. });
+            self.clients.audit.track(Some(origin), &command, Proposer { enforces_ban, ..self.proposer() });
         }
         self.clients.proposals.push(self.room, shard, Some(origin), command);
         self.charge_last_proposal(origin.user, &kind);

@@ -139,7 +139,7 @@ pub(crate) fn handle_kill(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     let others = others.into_iter().filter(|_| !is_own_account);
     for user in others.chain([user]) {
         let command = DirectoryCommand::Kill { user, reason: reason.clone() };
-        cx.propose_account_command(command, PendingKind::Kill { nick: nick.clone() });
+        cx.propose_account_command(command, PendingKind::Kill { nick: nick.clone(), enforces_ban: false });
     }
 }
 
@@ -187,7 +187,8 @@ pub(crate) fn handle_kline(cx: &mut CommandContext<'_>, line: &Line<'_>) {
     cx.propose_account_command(command, PendingKind::ServerBan { verb: "KLINE", mask });
     for (user, nick) in matched {
         let reason = kill_reason(&by, &reason);
-        cx.propose_account_command(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
+        let kind = PendingKind::Kill { nick, enforces_ban: true };
+        cx.propose_account_command(DirectoryCommand::Kill { user, reason }, kind);
     }
 }
 

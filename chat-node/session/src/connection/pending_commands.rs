@@ -124,6 +124,8 @@ pub(crate) enum PendingKind {
     ServerOperator,
     Kill {
         nick: String,
+        /// Whether the command is part of a KLINE.
+        enforces_ban: bool,
     },
     ServerBan {
         verb: &'static str,
@@ -238,7 +240,7 @@ impl PendingKind {
             | Self::Mode { name }
             | Self::Registration { name, .. }
             | Self::Invite { name, .. } => name,
-            Self::Nick { nick } | Self::Kill { nick } | Self::ServerBan { mask: nick, .. } => nick,
+            Self::Nick { nick } | Self::Kill { nick, .. } | Self::ServerBan { mask: nick, .. } => nick,
             Self::SignIn(_)
             | Self::Register(_)
             | Self::SetPassword { .. }

@@ -269,7 +269,7 @@ fn commands_of_server_operators() {
         (ann, "NS PASSWD cat hush-password", "account.password by ann as root cat"),
         (ann, "NS PASSWD hush hush-password", "account.password FAILED not-found by ann as root"),
         (ann, "NS DROP cat", "account.drop by ann as root cat"),
-        (ann, "NS SUSPEND ben", "account.suspend by ann as root ben"),
+        (ann, "NS SUSPEND ben", "account.suspend by ann as root ben; session.revoke ben suspended"),
         (ann, "NS UNSUSPEND ben", "account.unsuspend by ann as root ben"),
         (ann, "NS LOGOUT ALL-USERS", "server.sign-out by ann as root"),
         (ann, "MODE ann -o", "operator.revoke by ann ann"),
@@ -343,7 +343,7 @@ fn other_ways_of_signing_in() {
     check(&mut room, &[
         (guest, "NS IDENTIFY ann hush", "sign-in FAILED wrong-password by ann password"),
         (guest, "NS IDENTIFY ann hush-password", "sign-in by ann password"),
-        (root, "NS SUSPEND ben", "account.suspend by root as root ben"),
+        (root, "NS SUSPEND ben", "account.suspend by root as root ben; session.revoke ben suspended"),
         (root, "KLINE 192.0.2.9", "server.ban by root as root *!*@192.0.2.9 permanent"),
     ]);
     sign_in(&mut room, "ben", "ben", "192.0.2.4");
@@ -430,7 +430,10 @@ fn automatic_revocations_are_logged_but_not_replayed() {
     room.reconfigure(|config| config.access.account_required = true);
     room.advance_time(5_000);
     room.manage_account("ben", None);
-    assert_eq!(events(&mut room), "session.revoke guest:cat account-required; account.lock ben");
+    assert_eq!(
+        events(&mut room),
+        "session.revoke guest:cat account-required; account.lock ben; session.revoke ben locked"
+    );
     room.fail_over();
     assert_eq!(events(&mut room), "");
 }
@@ -442,7 +445,57 @@ fn a_status_ends_with_the_account_that_granted_it() {
     room.manage_account("root", Some("hush-password2"));
     room.advance_time(5_000);
     let logged = events(&mut room);
-    assert!(logged.starts_with("operator.grant by ann as root; account.manage root; operator.revoke ann"));
+    let expected = "operator.grant by ann as root; account.manage root; session.revoke root credentials-changed; \
+                    operator.revoke ann";
+    assert!(logged.starts_with(expected), "{logged}");
+}
+
+/// Connects ben under two more nicks, which send `lines`.
+fn add_nicks_of_ben(room: &mut Room, lines: &[&str]) {
+    for nick in ["ben2", "ben3"] {
+        let (id, _) = sign_in(room, "ben", nick, "192.0.2.2");
+        room.run(id, lines);
+    }
+    room.advance_time(2_000);
+    events(room);
+}
+
+#[test]
+fn a_change_of_an_accounts_rights_is_logged_once_for_all_its_nicks() {
+    let Office { mut room, ann, ben, root } = office();
+    room.reconfigure(|config| config.access.server_operators.push("ben".into()));
+    add_nicks_of_ben(&mut room, &["OPER ben", "JOIN #team"]);
+    room.reconfigure(|config| config.access.server_operators = vec!["root".into()]);
+    room.advance_time(5_000);
+    assert_eq!(events(&mut room), "operator.revoke ben; channel.kick #team ben");
+    check(&mut room, &[(root, "KILL ben2", "server.kill by root as root ben")]);
+    assert!(room.closed.contains_key(&ben));
+
+    room.run(ann, &["INVITE ben #team"]);
+    add_nicks_of_ben(&mut room, &["JOIN #team"]);
+    let promotion = "channel.access by ann #team ben operator; channel.rank #team ben +o";
+    #[rustfmt::skip]
+    check(&mut room, &[
+        (ann, "CS ACCESS #team ADD ben OP", promotion),
+        (ann, "CS ACCESS #team DEL ben", "channel.access by ann #team ben none; channel.rank #team ben -o"),
+        (ann, "CS ACCESS #team ADD ben OP", promotion),
+        (ann, "MODE #team -o ben2", "channel.rank by ann #team ben -o"),
+        (ann, "KICK #team ben2", "channel.kick by ann #team ben ben2"),
+    ]);
+}
+
+#[test]
+fn each_session_that_a_revocation_closes_is_logged_with_the_cause() {
+    for (line, action, cause, session_count) in [
+        ("NS SUSPEND ben", "account.suspend by root as root ben", "suspended", 3),
+        ("KLINE ~a:ben", "server.ban by root as root ~a:ben permanent", "banned", 3),
+        ("KLINE 192.0.2.2", "server.ban by root as root *!*@192.0.2.2 permanent", "banned", 2),
+    ] {
+        let Office { mut room, root, .. } = office();
+        add_nicks_of_ben(&mut room, &[]);
+        let revocations = format!("; session.revoke ben {cause}").repeat(session_count);
+        check(&mut room, &[(root, line, &format!("{action}{revocations}"))]);
+    }
 }
 
 #[test]

@@ -37,6 +37,11 @@ impl ChannelShard {
         self.tables.right_sources.get(channel, user).admission == Admission::ServerOperator
     }
 
+    /// Returns whether `user` is about to be removed, because another nick of its account was kicked.
+    pub fn is_kicked_with_account(&self, channel: ChannelId, user: UserId) -> bool {
+        self.tables.right_sources.get(channel, user).admission == Admission::Kicked
+    }
+
     /// Returns the users with a membership or rank that depends on a source, once for each such channel.
     pub fn users_with_dependent_rights(&self) -> impl Iterator<Item = UserId> {
         self.tables.right_sources.users()
@@ -127,7 +132,7 @@ impl ChannelShard {
             return;
         }
         for channel in self.channels_of(user).collect::<Vec<_>>() {
-            let is_kicked = self.tables.right_sources.get(channel, user).admission == Admission::Kicked;
+            let is_kicked = self.is_kicked_with_account(channel, user);
             if !is_kicked && self.channel(channel).is_some_and(Channel::restricts_joins) {
                 self.tables.right_sources.set_admission(channel, user, Admission::Unverified);
             }

@@ -1,4 +1,7 @@
 //! Manifests for an install with `kubectl apply -f`, for the whole cluster or for one namespace.
+//!
+//! An install manifest contains no CRD and no Namespace. `kubectl delete -f` ignores every protective annotation, and
+//! would delete the rooms and their PVCs along with those objects.
 
 use api::{names, operator_env};
 use k8s_openapi::{
@@ -76,13 +79,19 @@ pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
 /// Returns the manifests for an operator that runs in one namespace and watches another. Users of the watched
 /// namespace cannot access the operator's ServiceAccount token or master key Secret.
 pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
-    let rooms = vec![json(&protect_from_pruning(Namespace {
-        metadata: ObjectMeta { name: Some(ROOMS_NAMESPACE.into()), ..ObjectMeta::default() },
-        ..Namespace::default()
-    }))?];
     let operator = vec![json(&deployment(Some(env::value(operator_env::WATCH_NAMESPACE, ROOMS_NAMESPACE))))?];
-    Ok([common_objects()?, rooms, watched_namespace_objects(ROOMS_NAMESPACE)?, master_key_rbac()?, operator]
+    Ok([common_objects()?, watched_namespace_objects(ROOMS_NAMESPACE)?, master_key_rbac()?, operator]
         .concat())
+}
+
+/// Returns the Namespace of the operator, and the Namespace of the rooms in the single-namespace install.
+pub(super) fn namespaces() -> [Namespace; 2] {
+    let mut operator_labels = names::operator_labels();
+    operator_labels.insert("pod-security.kubernetes.io/enforce".into(), "restricted".into());
+    [(NAMESPACE, Some(operator_labels)), (ROOMS_NAMESPACE, None)].map(|(name, labels)| {
+        let metadata = ObjectMeta { name: Some(name.into()), labels, ..ObjectMeta::default() };
+        protect_from_pruning(Namespace { metadata, ..Namespace::default() })
+    })
 }
 
 /// Returns the Roles, RoleBinding and leader election Lease that the operator needs in the watched namespace.
@@ -106,16 +115,8 @@ fn watched_namespace_objects(namespace: &str) -> anyhow::Result<Vec<Value>> {
 }
 
 fn common_objects() -> anyhow::Result<Vec<Value>> {
-    let crds = [api::chat_room_crd(), api::chat_experiment_crd()].map(protect_from_pruning);
     let [view, edit] = rbac::user_roles();
-    Ok(vec![
-        json(&crds[0])?,
-        json(&crds[1])?,
-        json(&view)?,
-        json(&edit)?,
-        json(&protect_from_pruning(namespace()))?,
-        json(&service_account())?,
-    ])
+    Ok(vec![json(&view)?, json(&edit)?, json(&service_account())?])
 }
 
 fn operator_rules() -> Vec<PolicyRule> {
@@ -150,15 +151,6 @@ fn metadata_in(namespace: &str, name: &str) -> ObjectMeta {
         namespace: Some(namespace.into()),
         labels: Some(names::operator_labels()),
         ..ObjectMeta::default()
-    }
-}
-
-fn namespace() -> Namespace {
-    let mut labels = names::operator_labels();
-    labels.insert("pod-security.kubernetes.io/enforce".into(), "restricted".into());
-    Namespace {
-        metadata: ObjectMeta { name: Some(NAMESPACE.into()), labels: Some(labels), ..ObjectMeta::default() },
-        ..Namespace::default()
     }
 }
 

@@ -107,6 +107,12 @@ pub fn generated_files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
             document(&rbac::experiment_pod_rules())?,
         ),
     ]);
+    for namespace in install::namespaces() {
+        files.insert(
+            format!("manifests/namespaces/{}.yaml", namespace.name_any()).into(),
+            document(&namespace)?,
+        );
+    }
     for examples::Example { name, description, manifest } in examples::rooms() {
         let text = format!("{HEADER}# {description}\n{}", yaml(&manifest)?);
         files.insert(format!("manifests/examples/{name}.yaml").into(), text);

@@ -312,7 +312,7 @@ scenarios! {
     readme_install::readme_installs_with_helm_4 [Long] "with Helm 4 and a registry, the README's Helm commands and `xtask up --context` each install a room that passes `helm test`",
     install::existing_cluster_is_used [] "`xtask up` installs into an existing cluster, selected by its context",
     operator_scope::kustomize_sets_the_namespace [] "the plain manifests work with the namespace and images that kustomize gives them",
-    operator_scope::plain_manifest_keeps_rooms_apart [] "the plain manifest for one namespace runs rooms there, and has no rights elsewhere",
+    operator_scope::plain_manifest_keeps_rooms_apart [] "the plain manifest for one namespace runs rooms there, has no rights elsewhere, and leaves the rooms when it is deleted",
     }
 }
 

@@ -178,6 +178,7 @@ pub(super) async fn kustomize_sets_the_namespace(world: &mut World) -> Result<St
     let directory = std::env::temp_dir().join(format!("chatroom-e2e-{}-kustomize", std::process::id()));
     let rendered = render_with_kustomize(world, &directory, NAMESPACE).await;
     std::fs::remove_dir_all(&directory)?;
+    world.room(NAMESPACE, "den").create_namespace().await?;
     cluster
         .kubectl_with_input(&["apply", "--server-side", "--force-conflicts", "--filename", "-"], &rendered?)
         .await?;
@@ -229,7 +230,7 @@ async fn render_with_kustomize(
 }
 
 /// Installs the operator from the single-namespace manifest, and checks that it cannot create Deployments in
-/// other namespaces.
+/// other namespaces. Then deletes the manifest's objects, and checks that the room and its PVC remain.
 ///
 /// This first removes the operator that the preceding scenario, [`kustomize_sets_the_namespace`], installed.
 pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Result<String> {
@@ -244,6 +245,8 @@ pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Resul
         "--cascade=foreground",
     ];
     cluster.kubectl(&remove).await?;
+    let prerequisites = ["--filename=manifests/crds", "--filename=manifests/namespaces"];
+    cluster.kubectl(&[&["apply", "--server-side", "--force-conflicts"], &prerequisites[..]].concat()).await?;
     let manifest = read_manifest_with_test_images(world, "manifests/install-single-namespace.yaml")?;
     cluster
         .kubectl_with_input(&["apply", "--server-side", "--force-conflicts", "--filename", "-"], &manifest)
@@ -259,6 +262,13 @@ pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Resul
         cluster.kubectl(&may_create).await.is_err(),
         "the operator may create workloads in other namespaces"
     );
+
+    cluster.kubectl_with_input(&["delete", "--filename", "-"], &manifest).await?;
+    let kept = ["get", "chatroom/nook", "pvc/data-nook-0", "--output=jsonpath={..deletionTimestamp}"];
+    let deleted_at = world.room(ROOM_NAMESPACE, "nook").kubectl(&kept).await?;
+    ensure!(deleted_at.trim().is_empty(), "deleting the manifest deletes the room or its PVC");
+    cluster.kubectl_with_input(&["apply", "--server-side", "--filename", "-"], &manifest).await?;
+    wait_for_operator(world, OPERATOR_NAMESPACE).await?;
     Ok(String::new())
 }
 

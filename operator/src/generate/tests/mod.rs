@@ -46,6 +46,19 @@ fn gitops_tools_never_prune_a_crd_or_a_namespace() {
 }
 
 #[test]
+fn deleting_an_install_manifest_deletes_no_crd_or_namespace() {
+    let files = super::generated_files().unwrap();
+    for name in ["install", "install-namespaced", "install-single-namespace"] {
+        let text = &files[Path::new(&format!("manifests/{name}.yaml"))];
+        let kinds: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("kind: ")).collect();
+        assert!(kinds.contains(&"Deployment"), "{name}: {kinds:?}");
+        for kind in ["CustomResourceDefinition", "Namespace"] {
+            assert!(!kinds.contains(&kind), "{name} contains a {kind}");
+        }
+    }
+}
+
+#[test]
 fn every_field_is_documented_for_kubectl_explain() {
     let mut missing = Vec::new();
     for crd in [api::chat_room_crd(), api::chat_experiment_crd()] {

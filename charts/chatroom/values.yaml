@@ -32,7 +32,7 @@ mode: {}
   # stateful:
   #   shards: 4
   #   tolerate:
-  #     nodeFailures: 0     # 1: three nodes, tolerates one failure; 2: five nodes, tolerates two
+  #     nodeFailures: 1     # three nodes, any one may fail; 2: five nodes; 0: a single node
   #   storage:
   #     size: 1Gi
   #     retain: Retain

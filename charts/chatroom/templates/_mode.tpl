@@ -1,4 +1,4 @@
-{{/* The room's mode as YAML: the one that is set, or else a stateful room of one node.
+{{/* The room's mode as YAML: the one that is set, or else a stateful room.
 
      values.yaml has no default inside of the choice: helm cannot remove a subchart's default with
      null, so a parent chart could not choose the other mode. */}}
@@ -8,15 +8,12 @@
 {{- if and $isStateless (not (kindIs "invalid" $mode.stateful)) -}}
 {{- fail (printf "room %s: mode.stateful and mode.stateless are both set. Remove one of them, or set it to null" (include "chatroom.name" .)) -}}
 {{- end -}}
+{{- $defaults := .Files.Get "files/mode-defaults.yaml" | fromYaml -}}
 {{- if $isStateless -}}
 {{- toYaml (dict "stateless" $mode.stateless) -}}
 {{- else -}}
 {{- $stateful := $mode.stateful | default dict -}}
-{{- $storage := dict "size" "1Gi" "retain" "Retain" -}}
-{{- /* A room can survive the failure of a zone only with at least three nodes. */ -}}
-{{- $nodeFailures := ($stateful.tolerate).zoneFailures | default 0 | int -}}
-{{- $defaults := dict "shards" 4 "tolerate" (dict "nodeFailures" $nodeFailures) "storage" $storage -}}
-{{- include "chatroom.add-missing" (list $stateful $defaults) -}}
+{{- include "chatroom.add-missing" (list $stateful $defaults.stateful) -}}
 {{- toYaml (dict "stateful" $stateful) -}}
 {{- end -}}
 {{- end }}

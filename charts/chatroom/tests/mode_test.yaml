@@ -2,19 +2,25 @@ suite: mode of the room
 templates: [chatroom.yaml]
 release: {name: lounge}
 tests:
-  - it: is stateful with a single node by default
+  - it: is stateful and tolerates a failure by default
     asserts:
       - equal:
           path: spec.mode
-          value: {stateful: {shards: 4, tolerate: {nodeFailures: 0}, storage: {size: 1Gi, retain: Retain}}}
+          value: {stateful: {shards: 4, tolerate: {nodeFailures: 1}, storage: {size: 1Gi, retain: Retain}}}
+
+  - it: has a single node if no node may fail
+    set:
+      mode: {stateful: {tolerate: {nodeFailures: 0}}}
+    asserts:
+      - equal: {path: spec.mode.stateful.tolerate.nodeFailures, value: 0}
 
   - it: adds these defaults to a stateful mode that sets only some fields
     set:
-      mode: {stateful: {tolerate: {nodeFailures: 1}, storage: {className: fast}}}
+      mode: {stateful: {tolerate: {nodeFailures: 2}, storage: {className: fast}}}
     asserts:
       - equal:
           path: spec.mode.stateful
-          value: {shards: 4, tolerate: {nodeFailures: 1}, storage: {size: 1Gi, retain: Retain, className: fast}}
+          value: {shards: 4, tolerate: {nodeFailures: 2}, storage: {size: 1Gi, retain: Retain, className: fast}}
 
   - it: leaves a field that is null to the CustomResourceDefinition
     set:

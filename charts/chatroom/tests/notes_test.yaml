@@ -3,19 +3,21 @@ templates: [NOTES.txt]
 release: {name: lounge, namespace: chat}
 tests:
   - it: shows how to get three nodes if no node may fail
+    set:
+      mode: {stateful: {tolerate: {nodeFailures: 0}}}
     asserts:
       - matchRegexRaw:
           pattern: '--set mode.stateful.tolerate.nodeFailures=1 --set replicas=3'
 
   - it: does not remove nodes
-    set: {replicas: 5}
+    set:
+      replicas: 5
+      mode: {stateful: {tolerate: {nodeFailures: 0}}}
     asserts:
       - matchRegexRaw: {pattern: 'nodeFailures=1'}
       - notMatchRegexRaw: {pattern: 'replicas='}
 
   - it: is silent if a node may fail
-    set:
-      mode: {stateful: {tolerate: {nodeFailures: 1}}}
     asserts:
       - notMatchRegexRaw: {pattern: nodeFailures}
 

@@ -6,8 +6,9 @@ use contract::metrics as node_metrics;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray,
 };
+use serde_json::json;
 
-use crate::{generate::GenerateOptions, reconcile::metrics::Metrics, testing::example_manifests};
+use crate::{generate::GenerateOptions, reconcile::metrics::Metrics, testing::{example_manifests, room}};
 
 #[test]
 fn committed_files_match_the_generated_ones() {
@@ -131,6 +132,17 @@ fn team_example_and_team_values_describe_the_same_room() {
 }
 
 #[test]
+fn chart_has_the_defaults_of_the_crd() {
+    let parse = |text: &str| serde_yaml::from_str::<serde_json::Value>(text).unwrap();
+    let mode_defaults = parse(include_str!("../../../../charts/chatroom/files/mode-defaults.yaml"));
+    let mut values = parse(include_str!("../../../../charts/chatroom/values.yaml"));
+    // The chart's greeting and first channel are content, not settings.
+    merge_values(&mut values, &json!({"chat": {"motd": null, "channels": null}}));
+    values["mode"] = json!({"stateful": mode_defaults["stateful"]});
+    assert_eq!(room(values).spec, room(json!({"mode": {"stateful": {}}})).spec);
+}
+
+#[test]
 fn cloud_values_are_rooms_that_pass_validation() {
     let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/chatroom");
     let read = |name: &str| -> serde_json::Value {
@@ -142,7 +154,7 @@ fn cloud_values_are_rooms_that_pass_validation() {
         merge_values(&mut spec, &read(cloud));
         let chart_values = ["ingress", "httpRoute", "extraObjects"];
         spec.as_object_mut().unwrap().retain(|key, _| !chart_values.contains(&key.as_str()));
-        let room = crate::testing::room(spec);
+        let room = room(spec);
         let valid =
             crate::reconcile::validate::validate(&room, &Default::default(), &crate::testing::defaults());
         assert!(valid.is_ok(), "{cloud}: {valid:?}");

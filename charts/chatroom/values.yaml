@@ -4,7 +4,7 @@
 # values-gke.yaml and values-aks.yaml adapt it to a cloud.
 
 # The room is named after the release. nameOverride is appended to that name; fullnameOverride replaces
-# it. Changing the name deletes the existing room and creates a new one.
+# it. Changing the name replaces the room with an empty one. The data stays, and returns with the old name.
 nameOverride: ""
 fullnameOverride: ""
 
@@ -41,7 +41,7 @@ mode: {}
   # Stateless mode stores the log in a store that all chat nodes share. Choose one store:
   # stateless:
   #   store:
-  #     managed: {}         # run by the operator, for evaluation; `retain: Retain` keeps its volume
+  #     managed: {}         # run by the operator, for evaluation
   #     postgres: {urlFrom: {secretKeyRef: {name: lounge-db, key: url}}}
   #     jetstream: {urlFrom: {secretKeyRef: {name: lounge-nats, key: url}}}
   #     valkey: {urlFrom: {secretKeyRef: {name: lounge-store, key: url}}}

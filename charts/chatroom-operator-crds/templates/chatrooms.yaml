@@ -1772,8 +1772,7 @@ spec:
                               A single small Valkey server that the operator runs, with its own volume and password. Set to `{}` for
                               the defaults.
                               
-                              Intended for evaluation: no messages can be sent while the server restarts. By default, its volume is
-                              deleted with the room; see `retain`.
+                              Intended for evaluation: no messages can be sent while the server restarts.
                             properties:
                               annotations:
                                 additionalProperties:
@@ -1797,7 +1796,7 @@ spec:
                                   for example for cost reports.
                                 type: object
                               retain:
-                                default: Delete
+                                default: Retain
                                 description: |-
                                   Whether the store's volume is retained or deleted when the room is deleted. A new room with
                                   the same name continues with the data on a retained volume.

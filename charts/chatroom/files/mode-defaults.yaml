@@ -4,3 +4,4 @@ stateful:
   shards: 4
   tolerate: {nodeFailures: 1}
   storage: {size: 1Gi, retain: Retain}
+managedStore: {retain: Retain}

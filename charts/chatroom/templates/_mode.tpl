@@ -10,6 +10,10 @@
 {{- end -}}
 {{- $defaults := .Files.Get "files/mode-defaults.yaml" | fromYaml -}}
 {{- if $isStateless -}}
+{{- $managed := ($mode.stateless.store).managed -}}
+{{- if kindIs "map" $managed -}}
+{{- include "chatroom.add-missing" (list $managed $defaults.managedStore) -}}
+{{- end -}}
 {{- toYaml (dict "stateless" $mode.stateless) -}}
 {{- else -}}
 {{- $stateful := $mode.stateful | default dict -}}

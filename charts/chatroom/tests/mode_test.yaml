@@ -36,7 +36,21 @@ tests:
     asserts:
       - equal:
           path: spec.mode
-          value: {stateless: {store: {managed: {}}}}
+          value: {stateless: {store: {managed: {retain: Retain}}}}
+
+  - it: deletes a managed store with the room on request
+    set:
+      mode: {stateless: {store: {managed: {retain: Delete}}}}
+    asserts:
+      - equal: {path: spec.mode.stateless.store.managed.retain, value: Delete}
+
+  - it: adds nothing to an external store
+    set:
+      mode: {stateless: {store: {valkey: {urlFrom: {secretKeyRef: {name: store, key: url}}}}}}
+    asserts:
+      - equal:
+          path: spec.mode.stateless.store
+          value: {valkey: {urlFrom: {secretKeyRef: {name: store, key: url}}}}
 
   - it: is stateless if stateful is null
     set:
@@ -44,7 +58,7 @@ tests:
     asserts:
       - equal:
           path: spec.mode
-          value: {stateless: {shards: 8, store: {managed: {size: 2Gi}}}}
+          value: {stateless: {shards: 8, store: {managed: {size: 2Gi, retain: Retain}}}}
 
   - it: refuses both
     set:

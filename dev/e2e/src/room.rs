@@ -63,7 +63,9 @@ impl RoomSpec {
             LogBackend::Replicated => format!(
                 "stateful: {{shards: 4, tolerate: {{nodeFailures: 1}}, storage: {{{volume}, retain: Delete}}}}"
             ),
-            LogBackend::ManagedStore => format!("stateless: {{shards: 2, store: {{managed: {{{volume}}}}}}}"),
+            LogBackend::ManagedStore => {
+                format!("stateless: {{shards: 2, store: {{managed: {{{volume}, retain: Delete}}}}}}")
+            }
             LogBackend::ExternalStore { kind, secret } => format!(
                 "stateless: {{shards: 2, store: {{{kind}: {{urlFrom: {{secretKeyRef: {{name: {secret}, key: url}}}}}}}}}}"
             ),

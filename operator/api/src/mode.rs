@@ -216,8 +216,7 @@ pub enum Store {
     /// A single small Valkey server that the operator runs, with its own volume and password. Set to `{}` for
     /// the defaults.
     ///
-    /// Intended for evaluation: no messages can be sent while the server restarts. By default, its volume is
-    /// deleted with the room; see `retain`.
+    /// Intended for evaluation: no messages can be sent while the server restarts.
     Managed(ManagedStore),
     /// An external Valkey (7.2 or later) or Redis (6.2 or later): a single server, a primary with replicas
     /// (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction`. With
@@ -273,7 +272,7 @@ impl Default for ManagedStore {
         Self {
             size: "1Gi".into(),
             class_name: None,
-            retain: Retain::Delete,
+            retain: Retain::Retain,
             metadata: ClaimMetadata::default(),
         }
     }

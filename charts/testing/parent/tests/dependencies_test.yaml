@@ -7,7 +7,7 @@ tests:
   - it: runs the stateless room that the parent's values ask for
     template: charts/chatroom/templates/chatroom.yaml
     asserts:
-      - equal: {path: spec.mode, value: {stateless: {store: {managed: {}}}}}
+      - equal: {path: spec.mode, value: {stateless: {store: {managed: {retain: Retain}}}}}
 
   - it: lets users of the parent choose the other mode
     template: charts/chatroom/templates/chatroom.yaml

@@ -14,9 +14,10 @@ const MESSAGE_COUNT: usize = 5;
 
 pub(super) async fn rooms_hibernate_and_wake(world: &mut World) -> Result<String> {
     let stateful = "mode.stateful.tolerate.nodeFailures=1,mode.stateful.storage.retain=Delete";
+    let stateless = "mode.stateless.store.managed.size=32Mi,mode.stateless.store.managed.retain=Delete";
     try_join(
         hibernate_and_wake(world.room(world.namespace, "burrow"), stateful),
-        hibernate_and_wake(world.room(world.namespace, "cave"), "mode.stateless.store.managed.size=32Mi"),
+        hibernate_and_wake(world.room(world.namespace, "cave"), stateless),
     )
     .await?;
     Ok(String::new())

@@ -264,6 +264,7 @@ scenarios! {
     scheduled_backup::room_is_backed_up_to_a_bucket [ObjectStore] "a stateful room is backed up to S3 and continues as a stateless one elsewhere; mistakes on the way are reported",
     log_archive::rooms_are_restored_from_their_log_archives [Long ObjectStore] "one manifest installs a room and recovers it twice from the loss of its namespace, with a drill in between and a loss of at most 30 s; a dropped channel is restored; hibernation flushes the archive",
     deletion::store_is_retained_and_its_loss_reported [Long] "a pruned room finds its retained store again; the store is lost, the room says so, and its advice restores the last good backup with the archived log",
+    successive_rooms::rooms_survive_a_reinstallation [Main] "the chart without values, and with a managed store, is uninstalled and installed again: every message is back",
     successive_rooms::retained_volumes_survive_the_other_mode [] "a stateful room is deleted, a stateless one with its name is created and deleted, and the first manifest brings back every message",
     successive_rooms::renamed_room_finds_its_data_after_a_rollback [] "a room in PostgreSQL is renamed with Helm and rolled back: it reports its earlier identity, which brings back every message",
     successive_rooms::experiment_spares_a_room_with_its_name [Long] "an experiment needs the name of a user's room, and deletes neither that room nor its retained volume",

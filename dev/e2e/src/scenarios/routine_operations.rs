@@ -71,7 +71,7 @@ kind: ChatRoom
 metadata: {{name: {NAME}, namespace: {namespace}}}
 spec:
   replicas: 2
-  mode: {{stateless: {{shards: 1, store: {{managed: {{size: 32Mi}}}}}}}}
+  mode: {{stateless: {{shards: 1, store: {{managed: {{size: 32Mi, retain: Delete}}}}}}}}
   node: {{image: '{image}', imagePullPolicy: Never, drainDeadline: 10s, resources: {{limits: {{cpu: 300m}}}}}}
   service: {{type: NodePort, nodePorts: {{irc: {IRC_NODE_PORT}}}}}
 "

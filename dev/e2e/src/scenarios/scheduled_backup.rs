@@ -47,7 +47,7 @@ pub(super) fn stateful_mode(failures: u8) -> Value {
 }
 
 pub(super) fn stateless_mode() -> Value {
-    json!({"stateless": {"shards": 2, "store": {"managed": {"size": "32Mi"}}}})
+    json!({"stateless": {"shards": 2, "store": {"managed": {"size": "32Mi", "retain": "Delete"}}}})
 }
 
 /// Creates a room from `spec`, adding the settings that the test clients need.

@@ -3,17 +3,50 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use clients::{flood::connect_guest, history};
 use fixtures::StoreServer;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use super::{
     World,
-    scheduled_backup::{create_room, read_history, start_chatting},
+    log_archive::send_message,
+    scheduled_backup::{create_room, read_history, start_chatting, stateless_mode},
 };
-use crate::room::{Room, find_condition};
+use crate::room::{Room, find_condition, pod_address};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
+const IRC_PORT: u16 = 6667;
+
+pub(super) async fn rooms_survive_a_reinstallation(world: &mut World) -> Result<String> {
+    const NAMESPACE: &str = "e2e-reinstalled";
+    let managed = json!({"mode": {"stateless": {"store": {"managed": {}}}}});
+    let texts: Vec<_> = (0..10).map(|number| format!("message {number}")).collect();
+    for (name, values, nodes) in [("lounge", json!({}), 3), ("plaza", managed, 1)] {
+        let room = world.room(NAMESPACE, name);
+        let install = async || {
+            room.deploy(&values).await?;
+            room.wait_nodes(nodes, WAIT_TIMEOUT).await?;
+            pod_address(room.pods().await?.first().context("the room has no pod")?, IRC_PORT)
+        };
+        let uninstall = ["uninstall", name, "--namespace", NAMESPACE, "--wait"];
+        room.create_namespace().await?;
+        let mut writer = connect_guest(install().await?, "writer").await?;
+        writer.join("#lounge", WAIT_TIMEOUT).await?;
+        for text in &texts {
+            send_message(&mut writer, "#lounge", text).await?;
+        }
+        drop(writer);
+
+        room.cluster.helm(&uninstall).await?;
+        let found = history::read_all(install().await?, "#lounge", "reader").await?;
+        let found: Vec<_> = found.into_iter().map(|message| message.text).collect();
+        ensure!(found == texts, "after the reinstallation, room {name} has the messages {found:?}");
+        room.cluster.helm(&uninstall).await?;
+    }
+    world.cluster.delete_namespaces(&[NAMESPACE]).await?;
+    Ok(format!("all {} messages are back in both rooms", texts.len()))
+}
 
 pub(super) async fn retained_volumes_survive_the_other_mode(world: &mut World) -> Result<String> {
     let room = world.room(world.namespace, "atrium");
@@ -21,8 +54,7 @@ pub(super) async fn retained_volumes_survive_the_other_mode(world: &mut World) -
     let messages = write_messages(room).await?;
     delete_room(room).await?;
 
-    create_room(room, json!({"mode": {"stateless": {"shards": 1, "store": {"managed": {"size": "32Mi"}}}}}))
-        .await?;
+    create_room(room, json!({"mode": stateless_mode()})).await?;
     write_messages(room).await?;
     let stateless = room.get().await?;
     delete_room(room).await?;

@@ -8,7 +8,11 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use serde_json::json;
 
-use crate::{generate::GenerateOptions, reconcile::metrics::Metrics, testing::{example_manifests, room}};
+use crate::{
+    generate::GenerateOptions,
+    reconcile::metrics::Metrics,
+    testing::{example_manifests, room},
+};
 
 #[test]
 fn committed_files_match_the_generated_ones() {
@@ -138,8 +142,14 @@ fn chart_has_the_defaults_of_the_crd() {
     let mut values = parse(include_str!("../../../../charts/chatroom/values.yaml"));
     // The chart's greeting and first channel are content, not settings.
     merge_values(&mut values, &json!({"chat": {"motd": null, "channels": null}}));
-    values["mode"] = json!({"stateful": mode_defaults["stateful"]});
-    assert_eq!(room(values).spec, room(json!({"mode": {"stateful": {}}})).spec);
+    let managed = |store: &serde_json::Value| json!({"stateless": {"store": {"managed": store}}});
+    for (of_chart, minimal) in [
+        (json!({"stateful": mode_defaults["stateful"]}), json!({"stateful": {}})),
+        (managed(&mode_defaults["managedStore"]), managed(&json!({}))),
+    ] {
+        values["mode"] = of_chart;
+        assert_eq!(room(values.clone()).spec, room(json!({"mode": minimal})).spec);
+    }
 }
 
 #[test]

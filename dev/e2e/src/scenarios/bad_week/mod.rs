@@ -169,6 +169,7 @@ async fn lose_store_and_restore(team: &RoomFixture<'_>) -> Result<()> {
     let good = room.get().await?["status"]["dataLoss"]["lastBackup"].take();
     ensure!(good != Value::Null, "the status names no backup of the lost data");
     room.kubectl(&["delete", "chatroom", room.name, "--cascade=foreground"]).await?;
+    room.kubectl(&["delete", &format!("pvc/data-{store}")]).await?;
     let mut values = team.values.clone();
     values["restore"]["backup"] = good;
     values["restore"]["time"] = "latest".into();

@@ -11,6 +11,7 @@ use crate::{
     scenarios::{
         World,
         install::{install_crds, install_operator},
+        monitoring::code_blocks,
     },
     service_endpoints::watch_ready_endpoints,
 };
@@ -52,9 +53,16 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     install_crds(world, ".".as_ref()).await?;
     install_operator(world, &["--wait", &format!("--set=rooms.featureLevel={old_level}")]).await?;
     check_rooms(&mut rooms, &world.node_image, old_level).await.context("after the upgrade")?;
+    for RoomWithClients { room, .. } in &rooms {
+        adopt_new_defaults(*room).await?;
+    }
 
     cluster.helm(&["rollback", OPERATOR_RELEASE, "1", "--namespace", OPERATOR_NAMESPACE, "--wait"]).await?;
     check_rooms(&mut rooms, &old_image, old_level).await.context("after the rollback")?;
+    let owners =
+        ["get", "pvc/data-old-stateless-store-0", "--output=jsonpath={.metadata.ownerReferences[*].name}"];
+    let owners = rooms[1].room.kubectl(&owners).await?;
+    ensure!(owners.trim().is_empty(), "the managed store's PVC would be deleted with {owners}");
 
     install_operator(world, &["--wait", "--reset-values"]).await?;
     let summary = check_rooms(&mut rooms, &world.node_image, new_level)
@@ -66,6 +74,17 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     }
     cluster.delete_namespaces(&[world.namespace]).await?;
     Ok(summary)
+}
+
+/// Runs the changelog's command that replaces the old defaults in a stored ChatRoom.
+async fn adopt_new_defaults(room: Room<'_>) -> Result<()> {
+    let changelog = std::fs::read_to_string("CHANGELOG.md").context("cannot read CHANGELOG.md")?;
+    let command = code_blocks(&changelog, "sh")
+        .into_iter()
+        .find(|block| block.contains("kubectl patch chatroom forum"))
+        .context("CHANGELOG.md has no command that patches a room")?
+        .replace("chatroom forum", &format!("chatroom {} --namespace {}", room.name, room.namespace));
+    room.cluster.run("bash", &["-c", &command], WAIT_TIMEOUT).await.map(drop)
 }
 
 /// Waits until all rooms run `image` at feature level `level`, and verifies every message that was sent so far. Returns

@@ -145,7 +145,7 @@ fn stateful(size: &str) -> Value {
     json!({"stateful": {"shards": 2, "tolerate": {"nodeFailures": 1}, "storage": {"size": size}}})
 }
 
-/// Returns a stateless mode with the default `retain`, which deletes the store's PVC with the room.
+/// Returns a stateless mode with the default `retain`, which leaves the store's PVC behind.
 fn stateless(size: &str) -> Value {
     json!({"stateless": {"shards": 2, "store": {"managed": {"size": size}}}})
 }

@@ -110,8 +110,9 @@ fn pruned_and_created_again(earlier: &Model, managed: &Value) -> Model {
 }
 
 #[test]
-fn managed_store_volume_is_deleted_with_the_room_unless_retained() {
-    let mut model = with_store(&json!({}));
+fn managed_store_volume_is_deleted_with_the_room_only_on_request() {
+    assert_eq!(store_claim(&with_store(&json!({}))).owner_references(), []);
+    let mut model = with_store(&json!({"retain": "Delete"}));
     assert_eq!(store_claim(&model).owner_references()[0].uid, "room-uid");
     let set = json!(model.observed.objects.store_stateful_set);
     assert_eq!(
@@ -130,11 +131,10 @@ fn managed_store_volume_is_deleted_with_the_room_unless_retained() {
 
 #[test]
 fn room_that_is_created_again_finds_the_data_of_a_retained_store() {
-    let retained = json!({"retain": "Retain"});
-    let first = with_store(&retained);
+    let first = with_store(&json!({}));
     let log =
         |model: &Model| build::read_config(model.observed.objects.config_map.as_ref().unwrap()).unwrap().log;
-    for managed in [retained, json!({})] {
+    for managed in [json!({}), json!({"retain": "Delete"})] {
         let mut model = pruned_and_created_again(&first, &managed);
         model.settle();
         assert_eq!((log(&model), model.status().summary.as_str()), (log(&first), "Serving"));
@@ -143,7 +143,7 @@ fn room_that_is_created_again_finds_the_data_of_a_retained_store() {
 
 #[test]
 fn retained_store_of_another_identity_is_not_deleted_with_the_room() {
-    let mut model = pruned_and_created_again(&with_store(&json!({"retain": "Retain"})), &json!({}));
+    let mut model = pruned_and_created_again(&with_store(&json!({})), &json!({"retain": "Delete"}));
     model.room.annotations_mut().insert("chatroom.dev/identity".into(), "typo".into());
     model.settle();
     assert_eq!(store_claim(&model).owner_references(), []);
@@ -152,7 +152,8 @@ fn retained_store_of_another_identity_is_not_deleted_with_the_room() {
 
 #[test]
 fn new_store_waits_until_the_pvc_of_an_earlier_room_is_deleted() {
-    let Model { room, observed, .. } = pruned_and_created_again(&with_store(&json!({})), &json!({}));
+    let Model { room, observed, .. } =
+        pruned_and_created_again(&with_store(&json!({"retain": "Delete"})), &json!({}));
     let mut terminating = Vec::new();
     let found = adoption::find_store_claim(
         &room,
@@ -208,7 +209,6 @@ fn dropping_the_mode_block_deletes_no_volume() {
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
     model.settle();
     let cluster = model.status().cluster.clone();
-    // Use the defaults that the Helm chart fills in.
     let smallest = small_room().spec;
     model.edit(|spec| (spec.mode, spec.replicas) = (smallest.mode, Some(1)));
     model.settle();

@@ -3218,7 +3218,7 @@ spec:
                   These conditions are present only while true: Reconciling, Stalled, RedundancyLost, ScalingLimited, FailoverLimited,
                   MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
                   CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
-                  VolumesKept, EarlierDataUnused, FileCleanupBlocked and DataLost.
+                  VolumesKept, FileCleanupBlocked and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3529,11 +3529,11 @@ spec:
                 type: object
               identity:
                 description: |-
-                  ID that this room inherited from an earlier room whose objects it adopted. If unset, the room's ID is
+                  ID that this room inherited from an earlier room whose data it continues. If unset, the room's ID is
                   its UID.
                   
-                  To move the room to a new ChatRoom, set the annotation chatroom.dev/identity on the new ChatRoom to
-                  this room's ID.
+                  To move the room to another name, namespace or cluster, set the annotation chatroom.dev/identity on the
+                  new ChatRoom to this room's ID.
                 type: string
               lastArchiveGap:
                 description: Latest gap in the log archive since `spec.backup.archive` was set.

@@ -69,11 +69,6 @@ pub const RETENTION_HELD: &str = "RetentionHeld";
 pub const VOLUMES_KEPT: &str = "VolumesKept";
 /// The reason of the `VolumesKept` condition.
 pub const EARLIER_VOLUMES: &str = "EarlierVolumes";
-/// Condition type that is set if an earlier room with the same name has left data in an external store, and this room
-/// does not use that data.
-pub const EARLIER_DATA_UNUSED: &str = "EarlierDataUnused";
-/// The reason of the `EarlierDataUnused` condition.
-pub const NEW_IDENTITY: &str = "NewIdentity";
 /// Condition type that reports whether the chat nodes can reach the database that stores the room's log. Only
 /// stateless rooms have this condition.
 pub const STORE_REACHABLE: &str = "StoreReachable";
@@ -131,6 +126,8 @@ pub const PODS_REFUSED: &str = "PodsRefused";
 pub const SERVING: &str = "Serving";
 pub const INVALID_SPEC: &str = "InvalidSpec";
 pub const NAME_TAKEN: &str = "NameTaken";
+/// The reason of a new room that waits for the user to choose between several sets of data.
+pub const IDENTITY_AMBIGUOUS: &str = "IdentityAmbiguous";
 pub const REFUSED: &str = "RefusedByApiServer";
 pub const WRITE_FAILED: &str = "WriteFailed";
 pub const RECONCILE_FAILED: &str = "ReconcileFailed";

@@ -70,11 +70,11 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_size: Option<String>,
 
-    /// ID that this room inherited from an earlier room whose objects it adopted. If unset, the room's ID is
+    /// ID that this room inherited from an earlier room whose data it continues. If unset, the room's ID is
     /// its UID.
     ///
-    /// To move the room to a new ChatRoom, set the annotation chatroom.dev/identity on the new ChatRoom to
-    /// this room's ID.
+    /// To move the room to another name, namespace or cluster, set the annotation chatroom.dev/identity on the
+    /// new ChatRoom to this room's ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
@@ -154,7 +154,7 @@ pub struct ChatRoomStatus {
     /// These conditions are present only while true: Reconciling, Stalled, RedundancyLost, ScalingLimited, FailoverLimited,
     /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
     /// CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
-    /// VolumesKept, EarlierDataUnused, FileCleanupBlocked and DataLost.
+    /// VolumesKept, FileCleanupBlocked and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

@@ -209,11 +209,11 @@ impl Model {
         self.observed.volume_locations = self.volume_locations();
         self.observed.zones = self.observed_zones();
         self.observed.free_hosts = Some(self.free_hosts());
-        self.observed.identity = adoption::inherited_identity(
-            &self.room,
-            &self.observed.objects,
-            self.observed.store_claim.as_deref(),
-        );
+        let Observed { objects, store_claim, identity_list, .. } = &self.observed;
+        let identity =
+            adoption::find_identity(&self.room, objects, store_claim.as_deref(), identity_list.as_deref());
+        self.observed.identity = identity.inherited().cloned();
+        self.observed.is_identity_ambiguous = identity == adoption::Identity::Ambiguous;
         let mut writes = Writes::default();
         // As in the controller, the status describes what was observed before the plan was applied.
         let (chat_room, observed, now) = (self.room.clone(), self.observe_with_config_revisions(), self.now);

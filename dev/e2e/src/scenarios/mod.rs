@@ -266,7 +266,7 @@ scenarios! {
     deletion::store_is_retained_and_its_loss_reported [Long] "a pruned room finds its retained store again; the store is lost, the room says so, and its advice restores the last good backup with the archived log",
     successive_rooms::rooms_survive_a_reinstallation [Main] "the chart without values, and with a managed store, is uninstalled and installed again: every message is back",
     successive_rooms::retained_volumes_survive_the_other_mode [] "a stateful room is deleted, a stateless one with its name is created and deleted, and the first manifest brings back every message",
-    successive_rooms::renamed_room_finds_its_data_after_a_rollback [] "a room in PostgreSQL is renamed with Helm and rolled back: it reports its earlier identity, which brings back every message",
+    successive_rooms::renamed_room_finds_its_data_after_a_rollback [] "a room in PostgreSQL is renamed with Helm, rolled back and reinstalled, and keeps every message; with a restore, it asks for its data",
     successive_rooms::experiment_spares_a_room_with_its_name [Long] "an experiment needs the name of a user's room, and deletes neither that room nor its retained volume",
     plugin::plugin_finds_backups_in_a_bucket [Long ObjectStore] "`kubectl chatroom` reports why a backup fails, and lists the backups of a room that is gone",
     }

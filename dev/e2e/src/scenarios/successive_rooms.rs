@@ -65,8 +65,7 @@ pub(super) async fn retained_volumes_survive_the_other_mode(world: &mut World) -
     delete_room(room).await?;
 
     let advice = find_condition(&stateless, "VolumesKept").context("the volumes were not reported")?.message;
-    let command = advice.split('`').find_map(|part| part.strip_prefix("kubectl ")).context("no command")?;
-    room.cluster.kubectl(&command.split(' ').collect::<Vec<_>>()).await?;
+    run_first_command(room, &advice).await?;
     let left = room.kubectl(&["get", "pvc", "--selector=chatroom.dev/room=atrium", "--output=name"]).await?;
     ensure!(left.trim().is_empty(), "the advised command has left {left}");
     Ok(found)
@@ -80,7 +79,7 @@ pub(super) async fn renamed_room_finds_its_data_after_a_rollback(world: &mut Wor
     room.kubectl(&["create", "secret", "generic", "market", &format!("--from-literal=url={}", server.url())])
         .await?;
     let store = json!({"postgres": {"urlFrom": {"secretKeyRef": {"name": "market", "key": "url"}}}});
-    let mut values = json!({
+    let values = json!({
         "replicas": 1,
         "mode": {"stateless": {"shards": 1, "store": store}},
         "node": {"imagePullPolicy": "Never", "drainDeadline": "10s"},
@@ -95,17 +94,26 @@ pub(super) async fn renamed_room_finds_its_data_after_a_rollback(world: &mut Wor
     helm(&["upgrade", "market", "charts/chatroom", "--reuse-values", "--set=fullnameOverride=bazaar"])
         .await?;
     helm(&["rollback", "market"]).await?;
-    room.wait_rolled_out().await?;
-    let warning =
-        find_condition(&room.get().await?, "EarlierDataUnused").context("the empty room has no warning")?;
-    let (_, identities) =
-        warning.message.split_once("under the identity ").context("no identity is listed")?;
+    check_messages(room, &messages).await.context("after the rollback")?;
+
+    helm(&["uninstall", "market", "--wait"]).await?;
+    room.deploy(&values).await?;
+    check_messages(room, &messages).await.context("after the reinstallation")?;
+
+    // The backup of a restore is a second candidate.
+    delete_room(room).await?;
+    let backups = json!({"volume": {"claimName": "market-backups"}});
+    create_room(room, json!({"mode": values["mode"], "restore": {"from": backups}})).await?;
+    room.wait_condition("Stalled", "True", &["choose its data"], WAIT_TIMEOUT).await?;
+    ensure!(room.pods().await?.is_empty(), "the room started without a choice");
+    let question = find_condition(&room.get().await?, "Stalled").context("the room asks nothing")?.message;
+    // The pause keeps the restore from starting, because its backup does not exist.
+    room.patch_spec(json!({"paused": true})).await?;
+    run_first_command(room, &question).await?;
+    room.patch_spec(json!({"restore": null, "paused": false})).await?;
+    let found = check_messages(room, &messages).await.context("after the choice")?;
 
     delete_room(room).await?;
-    values["annotations"] = json!({"chatroom.dev/identity": identities.split(' ').next()});
-    room.deploy(&values).await?;
-    let found = check_messages(room, &messages).await?;
-    ensure!(find_condition(&room.get().await?, "EarlierDataUnused").is_none(), "the warning remains");
     helm(&["uninstall", "market"]).await?;
     room.kubectl(&["delete", "secret/market"]).await?;
     room.kubectl(&["delete", "configmap", "market-identities", "bazaar-identities", "--ignore-not-found"])
@@ -171,10 +179,18 @@ async fn write_messages(room: Room<'_>) -> Result<Vec<(String, String)>> {
 
 async fn check_messages(room: Room<'_>, expected: &[(String, String)]) -> Result<String> {
     room.wait_rolled_out().await?;
+    let replicas = room.get().await?["spec"]["replicas"].as_u64().context("the room has no replicas")?;
+    room.wait_nodes(replicas, WAIT_TIMEOUT).await?;
     let found = read_history(room, &[]).await?;
     let summary = format!("{} of {} messages are back", found.len(), expected.len());
     ensure!(!expected.is_empty() && found == expected, "{summary}");
     Ok(summary)
+}
+
+/// Runs the first kubectl command in the message of a condition.
+async fn run_first_command(room: Room<'_>, message: &str) -> Result<()> {
+    let command = message.split('`').find_map(|part| part.strip_prefix("kubectl ")).context("no command")?;
+    room.cluster.kubectl(&command.split(' ').collect::<Vec<_>>()).await.map(drop)
 }
 
 async fn delete_room(room: Room<'_>) -> Result<()> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use api::{
-    condition_types::{INVALID_SPEC, NAME_TAKEN, READY, RECONCILING, STALLED},
+    condition_types::{IDENTITY_AMBIGUOUS, INVALID_SPEC, NAME_TAKEN, READY, RECONCILING, STALLED},
     names,
 };
 use jiff::Timestamp;
@@ -87,6 +87,7 @@ fn ensure_room_is_reconciled(room: &Room) -> Result<()> {
         // A name conflict does not block a ready room, which already has every object that its nodes need.
         Some(stalled)
             if stalled.reason == INVALID_SPEC
+                || stalled.reason == IDENTITY_AMBIGUOUS
                 || (stalled.reason == NAME_TAKEN && room.true_condition(READY).is_none()) =>
         {
             bail!("cannot restart ChatRoom {name} until this problem is fixed: {}", stalled.message)

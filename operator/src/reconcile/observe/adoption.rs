@@ -3,17 +3,17 @@
 //!
 //! The new room keeps the earlier room's identity (its UID). Certificates and the log in a shared store are
 //! tied to that identity, so the chat nodes keep running and a stateless room finds its messages again. The
-//! same applies to a room that finds the retained volume of a managed store.
+//! same applies to a room that finds the retained volume of a managed store, or the list of identities in an external store.
 
 use std::sync::Arc;
 
 use api::{ChatRoom, Mode, Stateless, Store, names};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, PodTemplateSpec};
 use kube::{Resource, ResourceExt};
 
 use crate::{
     build::Objects,
-    reconcile::observe::{data_record::DataRecord, restore},
+    reconcile::observe::{data_record::DataRecord, identity_list, restore},
 };
 
 /// Returns whether `object` was created by the operator for the room named `room`, but has no owner
@@ -48,16 +48,36 @@ pub(crate) fn find_store_claim(
     Some(Arc::clone(claim))
 }
 
-/// Returns the ID that a room inherits when it adopts the data of an earlier room, or `None` if the room uses
-/// its own UID.
+/// The identity under which a room stores its data.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Identity {
+    /// The room uses its own UID.
+    Own,
+    /// The room continues with the data of the earlier room that had this identity.
+    Inherited(String),
+    /// A new room could start from more than one set of data, and waits for the user's choice.
+    Ambiguous,
+}
+
+impl Identity {
+    pub(crate) fn inherited(&self) -> Option<&String> {
+        match self {
+            Self::Inherited(identity) => Some(identity),
+            Self::Own | Self::Ambiguous => None,
+        }
+    }
+}
+
+/// Determines a room's identity.
 ///
-/// The ID is read from an annotation set by the user, from the room's recorded state, or from the adopted
-/// workload or PVC.
-pub(crate) fn inherited_identity(
+/// The identity is read from an annotation set by the user, from the room's recorded state, from the adopted
+/// workload or PVC, or from the [`identity_list`].
+pub(crate) fn find_identity(
     room: &ChatRoom,
     objects: &Objects,
     store_claim: Option<&PersistentVolumeClaim>,
-) -> Option<String> {
+    identity_list: Option<&ConfigMap>,
+) -> Identity {
     let has_started = room.status.as_ref().is_some_and(|status| status.feature_level.is_some());
     // A running StatefulSet keeps its identity: its volumes are the same under any identity, and a change
     // would make its pods look like those of another room.
@@ -72,12 +92,20 @@ pub(crate) fn inherited_identity(
         || DataRecord::from_room(room, objects).identity().or_else(|| room.status.as_ref()?.identity.clone());
     let retained =
         || store_claim.filter(|_| !has_started)?.annotations().get(names::IDENTITY_ANNOTATION).cloned();
-    let identity = from_running_set()
+    let known = from_running_set()
         .or_else(declared)
         .or_else(recorded)
         .or_else(|| identity_of_pods(objects))
-        .or_else(retained)?;
-    (Some(&identity) != room.metadata.uid.as_ref()).then_some(identity)
+        .or_else(retained);
+    let listed = identity_list::entries(identity_list.filter(|_| !has_started));
+    let identity = match (known, listed.as_slice()) {
+        (Some(identity), _) => identity,
+        (None, []) => return Identity::Own,
+        // The backup of a restore is another candidate. The user may want it instead of the data in the store.
+        (None, [(identity, _)]) if room.spec.restore.is_none() => identity.clone(),
+        (None, _) => return Identity::Ambiguous,
+    };
+    if room.metadata.uid.as_ref() == Some(&identity) { Identity::Own } else { Identity::Inherited(identity) }
 }
 
 fn identity_of_pods(objects: &Objects) -> Option<String> {

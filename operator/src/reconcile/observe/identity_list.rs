@@ -1,8 +1,8 @@
 //! The list of identities under which rooms of one name have used an external store. This module does no I/O.
 //!
 //! Data in an external store outlives its ChatRoom, and can be opened only with the room's identity. The list is
-//! therefore a ConfigMap without an owner. Each key is an identity. Its value starts with the creation time of the first
-//! ChatRoom that used the identity, so the values sort by age.
+//! therefore a ConfigMap without an owner, in which a recreated room finds its data. Each key is an identity. Its value
+//! starts with the creation time of the first ChatRoom that used the identity, so the values sort by age.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -32,8 +32,8 @@ pub(super) fn describe_store(room: &ChatRoom) -> Option<String> {
 }
 
 /// Returns the listed identities with their descriptions, newest first.
-pub fn entries(observed: &Observed) -> Vec<(String, String)> {
-    let data = observed.identity_list.as_ref().and_then(|list| list.data.clone());
+pub fn entries(list: Option<&ConfigMap>) -> Vec<(String, String)> {
+    let data = list.and_then(|list| list.data.clone());
     let mut entries: Vec<_> = data.into_iter().flatten().collect();
     entries.sort_by_key(|(_, description)| Reverse(description.clone()));
     entries
@@ -43,7 +43,7 @@ pub fn entries(observed: &Observed) -> Vec<(String, String)> {
 pub fn pending_update(room: &ChatRoom, observed: &Observed) -> Option<Arc<ConfigMap>> {
     let store = describe_store(room)?;
     let identity = room.status.as_ref()?.data.as_ref()?.identity.clone()?;
-    let mut entries = entries(observed);
+    let mut entries = entries(observed.identity_list.as_deref());
     // UIDs are always valid keys. Any other identity comes from the user's annotation.
     if !is_valid_key(&identity) || entries.iter().any(|(listed, _)| *listed == identity) {
         return None;

@@ -58,6 +58,7 @@ use crate::{
     nodes::{NodeView, log_archive},
     reconcile::scaling_decisions::ScalingReport,
 };
+use adoption::Identity;
 use claims::RoomClaims;
 use free_hosts::{FreeHosts, NodeList};
 use packed::Packed;
@@ -82,6 +83,8 @@ pub struct Observed {
     /// UID of the earlier ChatRoom whose data this room has taken over, or `None` if it has not taken over
     /// any data.
     pub identity: Option<String>,
+    /// Whether the room is new, and waits for the user to choose the data that it starts from.
+    pub is_identity_ambiguous: bool,
     /// Pods of the chat nodes. For a Deployment, pods that have terminated are excluded.
     pub pods: Vec<Arc<Pod>>,
     /// Pods of the managed store, the database that the operator runs for a stateless room.
@@ -240,10 +243,10 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         lookup.find_claims(caches, &objects);
     let ObjectLookup { conflicting_objects, mut terminating, .. } = lookup;
     let namespace = room.namespace().unwrap_or_default();
-    let identity = adoption::inherited_identity(room, &objects, store_claim.as_deref());
+    let identity = adoption::find_identity(room, &objects, store_claim.as_deref(), identity_list.as_deref());
     let pods = caches.pods.list_for_room(&namespace, &name).into_iter();
     let (pods, earlier) =
-        pods.partition::<Vec<_>, _>(|pod| !belongs_to_earlier_room(pod, room, identity.as_ref()));
+        pods.partition::<Vec<_>, _>(|pod| !belongs_to_earlier_room(pod, room, identity.inherited()));
     if let Mode::Stateful(_) = &room.spec.mode {
         // These pods still hold the names and volumes that the new ones need.
         terminating.extend(
@@ -277,7 +280,8 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         objects,
         backups,
         mutations: caches.mutated_objects.for_room(&names::room_key(room)),
-        identity,
+        identity: identity.inherited().cloned(),
+        is_identity_ambiguous: identity == Identity::Ambiguous,
         pods,
         store_pods,
         claims,

@@ -316,8 +316,11 @@ fn deployment_deadline_exceeded_reason(
 }
 
 fn invalid_spec_readiness(errors: &[UserError], nodes: &NodeOverview) -> Readiness {
-    let taken = matches!(errors.first(), Some(UserError::NameTaken { .. } | UserError::ClaimTaken { .. }));
-    let reason = if taken { condition_types::NAME_TAKEN } else { condition_types::INVALID_SPEC };
+    let reason = match errors.first() {
+        Some(UserError::NameTaken { .. } | UserError::ClaimTaken { .. }) => condition_types::NAME_TAKEN,
+        Some(UserError::IdentityAmbiguous { .. }) => condition_types::IDENTITY_AMBIGUOUS,
+        _ => condition_types::INVALID_SPEC,
+    };
     let mut message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     if nodes.serving > 0 {
         message.push_str(". The running nodes are left unchanged");

@@ -1,4 +1,4 @@
-//! Reports the data that earlier rooms with the same name have left on volumes or in an external store. Performs no I/O.
+//! Reports the data that earlier rooms with the same name have left on volumes. Performs no I/O.
 
 use api::{
     ChatRoom,
@@ -10,12 +10,9 @@ use kube::ResourceExt;
 use workloads::pods;
 
 use crate::reconcile::{
-    observe::{Observed, identity_list, restore},
+    observe::{Observed, restore},
     plan::{StatefulView, claim_ownership},
 };
-
-/// Maximum number of identities listed in a status message.
-const MAX_LISTED_IDENTITIES: usize = 3;
 
 /// Returns the `VolumesKept` condition if there are PVCs of the other mode, or PVCs to which `retain: Delete` does not
 /// apply.
@@ -63,41 +60,5 @@ pub(super) fn volumes_kept_condition(
         type_: condition_types::VOLUMES_KEPT,
         status: ConditionStatus::True,
         detail: ReasonAndMessage::new(condition_types::EARLIER_VOLUMES, message),
-    })
-}
-
-/// Returns the `EarlierDataUnused` condition if rooms of this name have used an external store under other identities,
-/// and the user has not chosen an identity.
-pub(super) fn earlier_data_unused_condition(room: &ChatRoom, observed: &Observed) -> Option<RoomCondition> {
-    let annotation = names::IDENTITY_ANNOTATION;
-    if room.annotations().get(annotation).is_some_and(|chosen| !chosen.trim().is_empty()) {
-        return None;
-    }
-    let name = room.name_any();
-    let own = observed.identity.clone().or_else(|| room.uid())?;
-    let mut earlier = identity_list::entries(observed);
-    earlier.retain(|(identity, _)| *identity != own);
-    if earlier.is_empty() {
-        return None;
-    }
-    let newest = earlier.iter().take(MAX_LISTED_IDENTITIES);
-    let listed: Vec<_> =
-        newest.map(|(identity, description)| format!("{identity} ({description})")).collect();
-    let message = format!(
-        "this room does not use the data that an earlier room with the same name stored under the identity {}. To \
-         continue with that data, delete this ChatRoom and create it again with the annotation {annotation} set to \
-         that identity. To continue with the current data, run {}. Neither choice deletes data, and ConfigMap {} \
-         lists all identities",
-        listed.join(" or "),
-        kubectl_command(
-            &observed.namespace,
-            &format!("annotate chatroom {name} --overwrite {annotation}={own}")
-        ),
-        names::identity_list(&name),
-    );
-    Some(RoomCondition {
-        type_: condition_types::EARLIER_DATA_UNUSED,
-        status: ConditionStatus::True,
-        detail: ReasonAndMessage::new(condition_types::NEW_IDENTITY, message),
     })
 }

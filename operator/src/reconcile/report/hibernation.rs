@@ -21,8 +21,12 @@ use crate::{
 
 /// Reasons of the `Stalled` condition that are still reported while the room is hibernated. They concern the
 /// spec or the room's Kubernetes objects, not its pods.
-const OBJECT_ERROR_REASONS: [&str; 3] =
-    [condition_types::INVALID_SPEC, condition_types::NAME_TAKEN, condition_types::REFUSED];
+const OBJECT_ERROR_REASONS: [&str; 4] = [
+    condition_types::INVALID_SPEC,
+    condition_types::IDENTITY_AMBIGUOUS,
+    condition_types::NAME_TAKEN,
+    condition_types::REFUSED,
+];
 
 /// State of a room that is hibernated (all pods stopped) or is entering hibernation.
 pub(super) struct Hibernation<'a> {

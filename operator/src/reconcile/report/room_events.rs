@@ -134,7 +134,6 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::VOLUME_DELETED,
                 condition_types::DATA_LOST,
                 condition_types::RETENTION_HELD,
-                condition_types::EARLIER_DATA_UNUSED,
             ];
             let good = !problem_types.contains(&condition.type_.as_str())
                 && condition.status == "True"

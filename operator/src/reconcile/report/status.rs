@@ -104,7 +104,6 @@ pub fn status(
     room_conditions.extend(closed);
     room_conditions.extend(volumes::volume_deleted_condition(observed));
     room_conditions.extend(earlier_rooms::volumes_kept_condition(chat_room, observed, view));
-    room_conditions.extend(earlier_rooms::earlier_data_unused_condition(chat_room, observed));
     let (bootstrap, cluster) =
         if is_loss_accepted { (None, None) } else { bootstrap_status(result, observed, view, old) };
     room_conditions

@@ -104,6 +104,10 @@ pub(super) fn pending_claim_message(claim: &PersistentVolumeClaim, size: &str, n
 ///
 /// The command lists the PVCs by name, because the room's label would also select the PVCs of the other mode.
 pub(super) fn describe_room_and_claims(observed: &Observed) -> String {
+    if let Some(list) = &observed.identity_list {
+        let command = kubectl_command(&observed.namespace, &format!("delete configmap {}", list.name_any()));
+        return format!("the ChatRoom and then the list of its identities ({command})");
+    }
     let claims: Vec<_> = observed.all_claims().map(|claim| claim.name_any()).collect();
     if claims.is_empty() {
         return "the ChatRoom".to_owned();

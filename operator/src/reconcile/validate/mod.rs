@@ -7,6 +7,7 @@ mod chat;
 mod claim_metadata;
 mod files;
 mod hooks;
+mod identity;
 mod listeners;
 mod node_config;
 mod pod_template;
@@ -70,6 +71,9 @@ pub enum UserError {
     NameTaken { object: String },
     /// A PVC that the room would mount belongs to an unrelated room.
     ClaimTaken { object: String },
+    /// A new room could start from more than one set of data. `choices` has a sentence for each, and `list` is the name
+    /// of the ConfigMap with all identities.
+    IdentityAmbiguous { choices: Vec<String>, list: String },
 }
 
 impl std::fmt::Display for UserError {
@@ -81,6 +85,12 @@ impl std::fmt::Display for UserError {
                 f,
                 "{object} contains the data of another room, and this room would use it: choose a different name, or \
                  delete the PVC if you no longer need its data"
+            ),
+            Self::IdentityAmbiguous { choices, list } => write!(
+                f,
+                "this room waits until you choose its data, because an external store has data under its name. {}. No \
+                 choice deletes data, and ConfigMap {list} lists all identities",
+                choices.join(". ")
             ),
             Self::NameTaken { object } => write!(
                 f,
@@ -102,6 +112,7 @@ pub fn validate(
     defaults: &Defaults,
 ) -> Result<Room, Vec<UserError>> {
     let mut errors = ValidationErrors(workload_name_conflicts(chat_room, observed));
+    errors.0.extend(identity::ambiguity_error(chat_room, observed));
 
     let api::ChatRoomSpec {
         replicas,

@@ -71,8 +71,7 @@ pub(super) fn node_config(
 
 /// Returns the configuration that tells the nodes where to store the room's log.
 ///
-/// Several rooms may share a store, so the log is stored under the room's unique ID, `identity`. A room that
-/// is recreated with the same name therefore starts with an empty log.
+/// Several rooms may share a store, so the log is stored under the room's unique ID, `identity`.
 pub(super) fn log_config(
     mode: &api::Mode,
     stateful: Option<&Stateful>,

@@ -87,6 +87,6 @@ async fn test_external_database<S: Send + 'static>(
     let found = clients.check(Duration::from_secs(30)).await?;
     clients.quit(WAIT_TIMEOUT).await?;
     cluster.kubectl(&["delete", "chatroom", ROOM, "--namespace", namespace, "--timeout=60s"]).await?;
-    cluster.kubectl(&["delete", "secret", SECRET, "--namespace", namespace]).await?;
+    room.kubectl(&["delete", &format!("secret/{SECRET}"), &format!("configmap/{ROOM}-identities")]).await?;
     Ok(found)
 }

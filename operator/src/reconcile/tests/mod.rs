@@ -1,5 +1,7 @@
 //! Tests of complete reconciles against a mock API server that rejects selected requests.
 
+mod recreated_rooms;
+
 use api::{
     CRD_REVISIONS_FIELD,
     condition_types::{BACKED_UP, READY, RECONCILING, ROLLED_OUT, STALLED},
@@ -135,37 +137,6 @@ async fn room_with_an_invalid_spec_releases_claims() {
     server.reconcile().await.unwrap();
     assert_eq!(server.status().summary, "InvalidSpec");
     assert_eq!(server.get(&key).unwrap()["metadata"]["ownerReferences"], json!([]));
-}
-
-#[tokio::test]
-async fn recreated_room_reports_the_identity_of_the_data_in_its_external_store() {
-    for kind in ["postgres", "jetstream", "valkey"] {
-        let store = json!({kind: {"urlFrom": {"secretKeyRef": {"name": "database", "key": "url"}}}});
-        let server = ApiServer::with_room(&room(json!({"mode": {"stateless": {"store": store}}})));
-        let warning = async || {
-            server.reconcile().await.unwrap();
-            format_condition(&server.status(), "EarlierDataUnused")
-        };
-        let serve_as = |uid: &str| {
-            server.store().objects.retain(|_, object| object["metadata"]["ownerReferences"].is_null());
-            server.edit_room(|room| {
-                room["metadata"]["uid"] = uid.into();
-                room["metadata"]["creationTimestamp"] = json!(Timestamp::now());
-                room["status"]["data"] = json!({"identity": uid});
-            });
-        };
-        serve_as("first-uid");
-        assert_eq!([warning().await, warning().await], ["", ""]);
-        serve_as("second-uid");
-        assert!(warning().await.contains("under the identity first-uid"));
-        serve_as("third-uid");
-        let text = warning().await;
-        assert!(text.contains("first-uid (") && text.contains("second-uid ("), "{text}");
-        assert!(text.contains("chatroom.dev/identity=third-uid"), "{text}");
-        server
-            .edit_room(|room| room["metadata"]["annotations"]["chatroom.dev/identity"] = "third-uid".into());
-        assert_eq!(warning().await, "");
-    }
 }
 
 #[tokio::test]

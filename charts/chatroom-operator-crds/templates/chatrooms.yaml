@@ -1612,6 +1612,12 @@ spec:
                       Stores the log in a database shared by all nodes. The nodes hold no data, so any number of them can
                       run, and clients can connect to any node.
                     properties:
+                      acceptVolatileStore:
+                        description: |-
+                          Whether a new room may start in a store that is known not to persist its data: Valkey without an append-only
+                          file, PostgreSQL with `fsync = off`, or a JetStream stream in memory. A restart or crash of such a store can
+                          lose all messages. A room that already has data in the store always starts. Changing this field restarts the pods.
+                        type: boolean
                       maxUnavailable:
                         description: |-
                           Number of nodes that a rollout may stop before their replacements are ready. Set it to 1 if the cluster or the
@@ -1916,8 +1922,8 @@ spec:
                           valkey:
                             description: |-
                               An external Valkey (7.2 or later) or Redis (6.2 or later): a single server, a primary with replicas
-                              (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction`. With
-                              `appendonly yes` and `appendfsync always`, every acknowledged message is on disk.
+                              (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction` and
+                              `appendonly yes`. With `appendfsync always`, every acknowledged message is on disk.
                             properties:
                               caFrom:
                                 description: |-
@@ -3299,6 +3305,10 @@ spec:
                     description: Always true.
                     type: boolean
                   r7f8c1d3c:
+                    default: true
+                    description: Always true.
+                    type: boolean
+                  r8fd5eebf:
                     default: true
                     description: Always true.
                     type: boolean

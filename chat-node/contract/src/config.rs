@@ -222,6 +222,11 @@ pub struct StoreLog {
     /// has `sslmode=verify-full`.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
+    /// Whether a new room may start in a store that is known not to persist its data, such as Valkey without an
+    /// append-only file. Otherwise, the node waits. A room that already has data in the store always starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub accept_volatile_store: bool,
 }
 
 /// Settings for a log in NATS JetStream. Requires NATS 2.12 or newer for a cluster, or 2.9 or newer for a
@@ -249,6 +254,11 @@ pub struct JetStreamLog {
     /// Number of replicas of the stream. Defaults to 3, or to 1 while the NATS servers cannot provide 3.
     #[serde(default)]
     pub replicas: Option<u16>,
+    /// Whether a new room may start in a store that is known not to persist its data, such as Valkey without an
+    /// append-only file. Otherwise, the node waits. A room that already has data in the store always starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub accept_volatile_store: bool,
 }
 
 impl LogConfig {

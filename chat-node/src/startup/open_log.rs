@@ -136,7 +136,8 @@ pub(crate) async fn valkey(
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
     let options = valkey_options(config);
-    open_store(move || ValkeyStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+    let policy = VolatileStore::from_setting(config.accept_volatile_store);
+    open_store(move || ValkeyStore::open(options.clone()), config.shards, policy, on_fatal, on_wait).await
 }
 
 pub(crate) async fn postgres(
@@ -145,7 +146,8 @@ pub(crate) async fn postgres(
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
     let options = postgres_options(config);
-    open_store(move || PostgresStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+    let policy = VolatileStore::from_setting(config.accept_volatile_store);
+    open_store(move || PostgresStore::open(options.clone()), config.shards, policy, on_fatal, on_wait).await
 }
 
 pub(crate) async fn jetstream(
@@ -154,7 +156,8 @@ pub(crate) async fn jetstream(
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
     let options = jetstream_options(config);
-    open_store(move || JetStreamStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+    let policy = VolatileStore::from_setting(config.accept_volatile_store);
+    open_store(move || JetStreamStore::open(options.clone()), config.shards, policy, on_fatal, on_wait).await
 }
 
 pub(crate) fn valkey_options(config: &StoreLog) -> chat_valkey::Options {
@@ -166,7 +169,7 @@ pub(crate) fn postgres_options(config: &StoreLog) -> chat_postgres::Options {
 }
 
 pub(crate) fn jetstream_options(config: &JetStreamLog) -> chat_jetstream::Options {
-    let JetStreamLog { shards, room, url_file, ca_file, credentials_file, replicas } = config.clone();
+    let JetStreamLog { shards, room, url_file, ca_file, credentials_file, replicas, .. } = config.clone();
     let files = CredentialFiles { url: url_file, ca: ca_file };
     chat_jetstream::Options::new(files, credentials_file, room, shards, replicas)
 }
@@ -179,11 +182,13 @@ fn credential_files(config: &StoreLog) -> CredentialFiles {
 async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     open: impl Fn() -> O + Send + 'static,
     shards: u16,
+    volatile_store: VolatileStore,
     on_fatal: OnFatal,
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
     open_on_own_thread(move |runtime| {
-        let opened = runtime.block_on(open_with_retry(open, on_wait)).map_err(NodeError::Store)?;
+        let opened =
+            runtime.block_on(open_with_retry(open, volatile_store, on_wait)).map_err(NodeError::Store)?;
         let store = Arc::new(opened.store);
         let chunks = Arc::new(BlockingChunks::new(Arc::clone(&store), runtime.handle().clone()));
         let options = budget::with_log_queue_sizes(&SharedLogOptions::default());
@@ -205,12 +210,13 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore
 
 async fn open_with_retry<S: Store, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     open: impl Fn() -> O,
+    volatile_store: VolatileStore,
     on_wait: impl Fn(String),
 ) -> Result<OpenedStore<S>, Cause> {
     let mut tries = 0;
     loop {
         let attempt = async {
-            let opened = open_unless_partially_restored(&open).await?;
+            let opened = open_if_fit_to_serve(&open, volatile_store).await?;
             opened.store.end_lineage_if_cold_start().await?;
             Ok::<_, OpenError>(opened)
         };
@@ -229,24 +235,53 @@ async fn open_with_retry<S: Store, O: Future<Output = Result<OpenedStore<S>, Ope
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("the store has only a part of a backup. If `chat-node restore` was interrupted, run it again")]
-struct PartialRestore;
+/// Whether a new room may start in a store that is known not to persist its data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum VolatileStore {
+    Accept,
+    Refuse,
+}
 
-/// Opens the store, and fails if it contains an incomplete restore of a backup.
+impl VolatileStore {
+    fn from_setting(is_accepted: bool) -> Self {
+        if is_accepted { Self::Accept } else { Self::Refuse }
+    }
+}
+
+/// The reason why a node does not start with a store that it can reach.
+#[derive(Debug, thiserror::Error)]
+enum UnfitStore {
+    #[error("the store has only a part of a backup. If `chat-node restore` was interrupted, run it again")]
+    PartialRestore,
+    #[error(
+        "a new room does not start in a store that does not persist its data: {caveat}. To accept that risk, set \
+         acceptVolatileStore to true in the ChatRoom's spec.mode.stateless, or without Kubernetes beside urlFile"
+    )]
+    Volatile { caveat: String },
+}
+
+/// Opens the store. Fails if no node has served the room from it yet, and one of these applies:
 ///
-/// A node would otherwise mistake the partial data for a room without users.
-async fn open_unless_partially_restored<S: Store, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
+/// - The store contains an incomplete restore, which a node would mistake for a room without users.
+/// - The store does not persist its data, and the configuration does not accept that.
+async fn open_if_fit_to_serve<S: Store, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     open: impl Fn() -> O,
+    volatile_store: VolatileStore,
 ) -> Result<OpenedStore<S>, OpenError> {
     let opened = open().await?;
-    if !may_be_partial_restore(&opened.snapshots) {
+    let may_be_partial = may_be_partial_restore(&opened.snapshots);
+    let caveat = opened.store.volatility_caveat().filter(|_| volatile_store == VolatileStore::Refuse);
+    if !may_be_partial && caveat.is_none() {
         return Ok(opened);
     }
-    if inspect_store(&opened).await? == StorageContent::UnusedBackup {
-        return Err(OpenError::Unavailable(PartialRestore.into()));
-    }
-    open().await
+    let reason = match (inspect_store(&opened).await?, caveat) {
+        (StorageContent::UnusedBackup, _) if may_be_partial => UnfitStore::PartialRestore,
+        (StorageContent::Nothing | StorageContent::UnusedBackup, Some(caveat)) => {
+            UnfitStore::Volatile { caveat }
+        }
+        _ => return open().await,
+    };
+    Err(OpenError::Unavailable(reason.into()))
 }
 
 /// Opens a Raft log, and waits until this node has joined the cluster and caught up.

@@ -115,8 +115,13 @@ fn configurations() -> Vec<NodeConfig> {
         offline_messages: false,
     };
     set_level_6_keys(&mut full);
-    let store =
-        StoreLog { shards: 4, room: "lounge".into(), url_file: "url".into(), ca_file: Some("ca.crt".into()) };
+    let store = StoreLog {
+        shards: 4,
+        room: "lounge".into(),
+        url_file: "url".into(),
+        ca_file: Some("ca.crt".into()),
+        accept_volatile_store: true,
+    };
     let stream = JetStreamLog {
         shards: 4,
         room: "lounge".into(),
@@ -124,6 +129,7 @@ fn configurations() -> Vec<NodeConfig> {
         ca_file: Some("ca.crt".into()),
         credentials_file: Some("room.creds".into()),
         replicas: Some(3),
+        accept_volatile_store: true,
     };
     let raft = RaftLog {
         shards: 4,

@@ -60,4 +60,5 @@ mod tls_limits;
 mod tolerance;
 mod transcripts;
 mod unauthenticated_ports;
+mod volatile_store;
 mod websocket;

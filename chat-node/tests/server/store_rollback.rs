@@ -93,7 +93,7 @@ fn valkey_restored_keys(nodes: Nodes) {
 }
 
 fn valkey_reloaded_rdb(nodes: Nodes) {
-    let server = Valkey::start_with(&["--enable-debug-command", "yes", "--save", ""]);
+    let server = Valkey::start_with(&["--enable-debug-command", "yes", "--save", "", "--appendonly", "yes"]);
     assert_new_lineage(server, nodes, Valkey::save, |server, ()| {
         server.execute::<()>("DEBUG", &["RELOAD", "NOSAVE"]);
     });

@@ -197,6 +197,12 @@ pub struct Stateless {
     /// to another store, follow docs/data/change-mode.md.
     pub store: Store,
 
+    /// Whether a new room may start in a store that is known not to persist its data: Valkey without an append-only
+    /// file, PostgreSQL with `fsync = off`, or a JetStream stream in memory. A restart or crash of such a store can
+    /// lose all messages. A room that already has data in the store always starts. Changing this field restarts the pods.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_volatile_store: bool,
+
     /// Number of nodes that a rollout may stop before their replacements are ready. Set it to 1 if the cluster or the
     /// namespace's quota has no capacity for an extra pod. A room with one node is then unavailable during a rollout.
     /// The default is 0, or 1 while required pod anti-affinity blocks a new pod in a room with several nodes.
@@ -219,8 +225,8 @@ pub enum Store {
     /// Intended for evaluation: no messages can be sent while the server restarts.
     Managed(ManagedStore),
     /// An external Valkey (7.2 or later) or Redis (6.2 or later): a single server, a primary with replicas
-    /// (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction`. With
-    /// `appendonly yes` and `appendfsync always`, every acknowledged message is on disk.
+    /// (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction` and
+    /// `appendonly yes`. With `appendfsync always`, every acknowledged message is on disk.
     Valkey(ValkeyStore),
     /// An external PostgreSQL (13 or later), optionally behind PgBouncer. The nodes create a schema for the
     /// room. With `synchronous_standby_names`, every acknowledged message is on the disks of two servers.

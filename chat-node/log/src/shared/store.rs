@@ -129,6 +129,11 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Returns the [`Self::durability_caveat`] if the store is known not to persist its data.
+    fn volatility_caveat(&self) -> Option<String> {
+        self.durability_caveat().filter(|_| self.durability() == Durability::Memory)
+    }
+
     /// Returns the current number of replicas of the log. `None` means that the chat nodes do not manage the
     /// store's replication.
     fn replicas(&self) -> Option<u16> {

@@ -134,6 +134,10 @@ impl Connections {
         self.state().settings.as_ref()?.caveat()
     }
 
+    pub(crate) fn volatility_caveat(&self) -> Option<String> {
+        self.state().settings.as_ref()?.volatility_caveat().map(str::to_owned)
+    }
+
     pub(crate) fn address(&self) -> String {
         self.state().address.clone()
     }

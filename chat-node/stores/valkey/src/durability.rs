@@ -49,6 +49,12 @@ impl DurabilitySettings {
         (!caveats.is_empty()).then(|| caveats.join("; "))
     }
 
+    /// Returns a warning if the server is known to lose data whenever it restarts. A hosted server that hides its
+    /// settings may persist the data in another way.
+    pub(crate) fn volatility_caveat(&self) -> Option<&'static str> {
+        self.restart_caveat().filter(|_| self.appendonly.is_some() && self.durability() == Durability::Memory)
+    }
+
     /// Returns a warning if the persistence settings are unsafe: a restart or host failure can lose data, or
     /// the fsync settings block writes.
     fn restart_caveat(&self) -> Option<&'static str> {
@@ -195,6 +201,18 @@ mod tests {
         for (settings, remedy) in [(never, "set appendfsync"), (paused, "set no-appendfsync-on-rewrite no")] {
             let caveat = settings.caveat().expect("the room is read-only");
             assert!(caveat.contains(remedy), "{caveat}");
+        }
+    }
+
+    #[test]
+    fn only_a_server_that_reports_no_persistence_is_volatile() {
+        for (settings, is_volatile) in [
+            (DurabilitySettings { appendonly: Some(false), ..durable() }, true),
+            (DurabilitySettings { can_replay_aof: false, ..durable() }, true),
+            (DurabilitySettings { appendonly: None, ..durable() }, false),
+            (DurabilitySettings { appendfsync: Some("no".into()), ..durable() }, false),
+        ] {
+            assert_eq!(settings.volatility_caveat().is_some(), is_volatile, "{settings:?}");
         }
     }
 }

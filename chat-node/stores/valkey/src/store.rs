@@ -178,6 +178,10 @@ impl Store for ValkeyStore {
         self.connections.durability_caveat()
     }
 
+    fn volatility_caveat(&self) -> Option<String> {
+        self.connections.volatility_caveat()
+    }
+
     fn set_feature_level(&self, level: FeatureLevel) {
         self.feature_level.store(level.0, Ordering::Relaxed);
     }

@@ -37,8 +37,16 @@ impl StoreKind {
     pub(crate) fn log_config(self, shards: u16, url_file: PathBuf) -> LogConfig {
         let (room, ca_file) = (ROOM_NAME.to_owned(), None);
         match self {
-            Self::Valkey => LogConfig::Valkey(StoreLog { shards, room, url_file, ca_file }),
-            Self::Postgres => LogConfig::Postgres(StoreLog { shards, room, url_file, ca_file }),
+            Self::Valkey => {
+                LogConfig::Valkey(StoreLog { shards, room, url_file, ca_file, accept_volatile_store: false })
+            }
+            Self::Postgres => LogConfig::Postgres(StoreLog {
+                shards,
+                room,
+                url_file,
+                ca_file,
+                accept_volatile_store: false,
+            }),
             Self::JetStream => {
                 let (credentials_file, replicas) = (None, None);
                 LogConfig::JetStream(JetStreamLog {
@@ -48,6 +56,7 @@ impl StoreKind {
                     ca_file,
                     credentials_file,
                     replicas,
+                    accept_volatile_store: false,
                 })
             }
         }

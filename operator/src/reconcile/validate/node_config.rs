@@ -95,19 +95,21 @@ pub(super) fn log_config(
             zones_first: false,
             removal_delay: None,
         }),
-        api::Mode::Stateless(api::Stateless { shards, store, .. }) => {
+        api::Mode::Stateless(api::Stateless { shards, store, accept_volatile_store, .. }) => {
             let log = |ca: Option<&api::CaSource>| StoreLog {
                 shards: *shards,
                 room: identity.to_owned(),
                 url_file: STORE_URL_FILE.into(),
                 ca_file: ca.map(|_| STORE_CA_FILE.into()),
+                accept_volatile_store: *accept_volatile_store,
             };
             match store {
                 api::Store::Managed(_) => LogConfig::Valkey(log(None)),
                 api::Store::Valkey(store) => LogConfig::Valkey(log(store.ca_from.as_ref())),
                 api::Store::Postgres(store) => LogConfig::Postgres(log(store.ca_from.as_ref())),
                 api::Store::JetStream(store) => {
-                    let StoreLog { shards, room, url_file, ca_file } = log(store.ca_from.as_ref());
+                    let StoreLog { shards, room, url_file, ca_file, accept_volatile_store } =
+                        log(store.ca_from.as_ref());
                     let credentials_file =
                         store.credentials_from.as_ref().map(|_| STORE_CREDENTIALS_FILE.into());
                     let replicas = store.replicas;
@@ -118,6 +120,7 @@ pub(super) fn log_config(
                         ca_file,
                         credentials_file,
                         replicas,
+                        accept_volatile_store,
                     })
                 }
             }

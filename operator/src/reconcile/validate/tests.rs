@@ -332,3 +332,16 @@ fn room_in_the_operator_namespace_cannot_use_its_credentials() {
         assert!(validate(&room, &Observed::default(), &other_namespace).is_ok(), "{spec}");
     }
 }
+
+#[test]
+fn nodes_accept_a_volatile_store_only_if_the_spec_does() {
+    for kind in ["valkey", "postgres", "jetstream"] {
+        // Older nodes reject the key, so it is absent by default.
+        for (is_accepted, expected) in [(false, None), (true, Some(&json!(true)))] {
+            let store = json!({kind: {"urlFrom": {"secretKeyRef": {"name": "store", "key": "url"}}}});
+            let mode = json!({"stateless": {"store": store, "acceptVolatileStore": is_accepted}});
+            let room = validate(&room(json!({"mode": mode})), &Observed::default(), &defaults()).unwrap();
+            assert_eq!(json!(room.config.log)[kind].get("acceptVolatileStore"), expected, "{kind}");
+        }
+    }
+}

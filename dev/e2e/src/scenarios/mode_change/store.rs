@@ -27,7 +27,8 @@ impl ExternalStore {
     pub(super) fn start(world: &World) -> Result<Self> {
         let address = world.cluster.free_host_address()?;
         let directory = TempDir::new()?;
-        let server = valkey::start(address, directory.path(), &["--requirepass", PASSWORD])?;
+        let server =
+            valkey::start(address, directory.path(), &["--requirepass", PASSWORD, "--appendonly", "yes"])?;
         Ok(Self { address, _server: server, _directory: directory })
     }
 

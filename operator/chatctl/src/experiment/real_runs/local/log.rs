@@ -37,8 +37,13 @@ pub(super) fn start(
             let store =
                 valkey::start(address, directory, &["--appendonly", "yes", "--appendfsync", "always"])?;
             fs::write(&url_file, format!("redis://{address}\n"))?;
-            let log =
-                StoreLog { shards: stateless.shards, room: "experiment".to_owned(), url_file, ca_file: None };
+            let log = StoreLog {
+                shards: stateless.shards,
+                room: "experiment".to_owned(),
+                url_file,
+                ca_file: None,
+                accept_volatile_store: false,
+            };
             Ok((LogConfig::Valkey(log), Some(store)))
         }
     }

@@ -1,2 +1,10 @@
 # Reviewed differences from the previous release. README.md describes the entries.
-[]
+- sample: crd.yaml
+  finding: 'v1alpha1 spec.mode.stateless.store.managed.retain: default "Delete" changed to "Retain"'
+  upgradeStep: "To have the store deleted with the room, set `retain: Delete`."
+- sample: conditions-and-events.txt
+  finding: "EarlierDataUnused: removed"
+  upgradeStep: change alerts on it to the reason `IdentityAmbiguous` of `Stalled`.
+- sample: conditions-and-events.txt
+  finding: "NewIdentity: removed"
+  upgradeStep: change alerts on it to the reason `IdentityAmbiguous` of `Stalled`.

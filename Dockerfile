@@ -1,6 +1,6 @@
 # Builds the images of the operator and the chat node with Docker, Podman or Buildah:
-#   docker build --target operator --tag REGISTRY/operator:0.7.0 .
-#   docker build --target chat-node --tag REGISTRY/chat-node:0.7.0 .
+#   docker build --target operator --tag REGISTRY/operator:0.8.0 .
+#   docker build --target chat-node --tag REGISTRY/chat-node:0.8.0 .
 ARG RUST_IMAGE=docker.io/library/rust:1.95-bookworm
 
 FROM $RUST_IMAGE AS build

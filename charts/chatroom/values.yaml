@@ -47,7 +47,7 @@ mode: {}
   #     valkey: {urlFrom: {secretKeyRef: {name: lounge-store, key: url}}}
 
 node: {}
-  # image: localhost/chat/chat-node:0.7.0  # default: the operator's default image
+  # image: localhost/chat/chat-node:0.8.0  # default: the operator's default image
   # workers: 2
   # resources: {requests: {cpu: 100m, memory: 128Mi}}
   # maxConnections: 10000

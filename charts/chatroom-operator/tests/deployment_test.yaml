@@ -108,7 +108,7 @@ tests:
             app.kubernetes.io/name: chatroom-operator
             app.kubernetes.io/instance: chat
             app.kubernetes.io/managed-by: Helm
-            app.kubernetes.io/version: 0.7.0
+            app.kubernetes.io/version: 0.8.0
             app.kubernetes.io/part-of: platform
             team: chat
       - equal:
@@ -117,7 +117,7 @@ tests:
             app.kubernetes.io/name: chatroom-operator
             app.kubernetes.io/instance: chat
             app.kubernetes.io/managed-by: Helm
-            app.kubernetes.io/version: 0.7.0
+            app.kubernetes.io/version: 0.8.0
             app.kubernetes.io/part-of: platform
             team: operators
             cost-center: "42"

@@ -5,7 +5,7 @@ tests:
   - it: joins the room's Service
     asserts:
       - equal: {path: "spec.containers[0].args", value: [check, "lounge.chat:6667", --channel, "#helm-test"]}
-      - equal: {path: "spec.containers[0].image", value: "localhost/chat/chat-node:0.7.0"}
+      - equal: {path: "spec.containers[0].image", value: "localhost/chat/chat-node:0.8.0"}
       - equal: {path: spec.securityContext.runAsUser, value: 65532}
 
   # helm-unittest renders with the library of Helm 3.
@@ -18,7 +18,7 @@ tests:
       global: {imageRegistry: mirror.example.org, imagePullSecrets: [mirror]}
       test.imagePullSecrets: [{name: mirror}, other]
     asserts:
-      - equal: {path: "spec.containers[0].image", value: "mirror.example.org/chat/chat-node:0.7.0"}
+      - equal: {path: "spec.containers[0].image", value: "mirror.example.org/chat/chat-node:0.8.0"}
       - equal: {path: spec.imagePullSecrets, value: [{name: mirror}, {name: other}]}
 
   - it: leaves user and group to OpenShift

@@ -17,11 +17,11 @@ use crate::{
 /// Target triple of the binaries that run in the development cluster.
 pub(crate) const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// Git commit of release 0.6.0, which is the target of the rollback in `cargo xtask test --full bad-week`.
+/// Git commit of release 0.7.0, which is the target of the rollback in `cargo xtask test --full bad-week`.
 ///
 /// This must be the latest release in which both the feature level and the CRD are older than in the current
 /// sources.
-const ROLLBACK_RELEASE: &str = "0bac5383";
+const ROLLBACK_RELEASE: &str = "ae55c9b5";
 
 /// Cargo arguments that select all libraries, binaries and integration tests, including those with `test = false`.
 ///

@@ -24,4 +24,4 @@ tests:
     asserts:
       - equal:
           path: "spec.template.spec.containers[0].image"
-          value: mirror.example.org/chat/operator:0.7.0
+          value: mirror.example.org/chat/operator:0.8.0

@@ -102,7 +102,11 @@ pub(crate) fn find_identity(
         (Some(identity), _) => identity,
         (None, []) => return Identity::Own,
         // The backup of a restore is another candidate. The user may want it instead of the data in the store.
-        (None, [(identity, _)]) if room.spec.restore.is_none() => identity.clone(),
+        (None, [(identity, description)])
+            if room.spec.restore.is_none() && identity_list::describes_store_of(description, room) =>
+        {
+            identity.clone()
+        }
         (None, _) => return Identity::Ambiguous,
     };
     if room.metadata.uid.as_ref() == Some(&identity) { Identity::Own } else { Identity::Inherited(identity) }

@@ -31,6 +31,11 @@ pub(super) fn describe_store(room: &ChatRoom) -> Option<String> {
     (!is_experiment).then(|| format!("{kind}, Secret {}, shards {shards}", url.secret_key_ref.name))
 }
 
+/// Returns whether the `description` of a listed identity has the same store and number of shards as `room`.
+pub(super) fn describes_store_of(description: &str, room: &ChatRoom) -> bool {
+    describe_store(room).is_some_and(|store| description.ends_with(&store))
+}
+
 /// Returns the listed identities with their descriptions, newest first.
 pub fn entries(list: Option<&ConfigMap>) -> Vec<(String, String)> {
     let data = list.and_then(|list| list.data.clone());

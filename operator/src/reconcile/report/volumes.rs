@@ -106,7 +106,10 @@ pub(super) fn pending_claim_message(claim: &PersistentVolumeClaim, size: &str, n
 pub(super) fn describe_room_and_claims(observed: &Observed) -> String {
     if let Some(list) = &observed.identity_list {
         let command = kubectl_command(&observed.namespace, &format!("delete configmap {}", list.name_any()));
-        return format!("the ChatRoom and then the list of its identities ({command})");
+        return format!(
+            "the ChatRoom, the list of its identities ({command}) and any annotation {} in its manifest",
+            names::IDENTITY_ANNOTATION
+        );
     }
     let claims: Vec<_> = observed.all_claims().map(|claim| claim.name_any()).collect();
     if claims.is_empty() {

@@ -99,6 +99,15 @@ async fn room_starts_empty_once_the_list_is_deleted() {
 }
 
 #[tokio::test]
+async fn room_with_another_number_of_shards_waits_for_a_choice() {
+    let server = after_first_room("postgres").await;
+    recreate(&server, "second");
+    server.edit_room(|room| room["spec"]["mode"]["stateless"]["shards"] = 8.into());
+    answer(&server, &question(&server).await, "To start empty");
+    assert_eq!(serve(&server).await, "second");
+}
+
+#[tokio::test]
 async fn room_with_several_candidates_waits_for_a_choice() {
     let server = after_two_histories().await;
     recreate(&server, "third");

@@ -436,14 +436,14 @@ spec:
             fieldRef:
               fieldPath: metadata.namespace
         - name: DEFAULT_NODE_IMAGE
-          value: localhost/chat/chat-node:0.7.0
+          value: localhost/chat/chat-node:0.8.0
         - name: STORE_IMAGE
           value: docker.io/valkey/valkey:8-alpine
         - name: EXPERIMENT_IMAGE
-          value: localhost/chat/operator:0.7.0
+          value: localhost/chat/operator:0.8.0
         - name: WATCH_NAMESPACE
           value: chatrooms
-        image: localhost/chat/operator:0.7.0
+        image: localhost/chat/operator:0.8.0
         livenessProbe:
           httpGet:
             path: /livez

@@ -3296,7 +3296,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r580dc79a:
+                  r51bb14bb:
                     default: true
                     description: Always true.
                     type: boolean
@@ -3305,10 +3305,6 @@ spec:
                     description: Always true.
                     type: boolean
                   r7f8c1d3c:
-                    default: true
-                    description: Always true.
-                    type: boolean
-                  r8fd5eebf:
                     default: true
                     description: Always true.
                     type: boolean

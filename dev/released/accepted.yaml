@@ -8,3 +8,9 @@
 - sample: conditions-and-events.txt
   finding: "NewIdentity: removed"
   upgradeStep: change alerts on it to the reason `IdentityAmbiguous` of `Stalled`.
+- sample: configuration/every-stateful-field.yaml
+  finding: 'accounts.directory: "/etc/chat-accounts" changed to "/etc/chat-account-secrets/office-accounts"'
+  reason: new pods mount the Secret there, and an older pod that lacks the directory serves the accounts in the log
+- sample: configuration/team.yaml
+  finding: 'accounts.directory: "/etc/chat-accounts" changed to "/etc/chat-account-secrets/team-accounts"'
+  reason: new pods mount the Secret there, and an older pod that lacks the directory serves the accounts in the log

@@ -59,8 +59,16 @@ pub const IRC_TLS_DIRECTORY: &str = "/etc/chat-ircs";
 /// Mount path of the TLS certificate for HTTPS and secure WebSocket connections.
 pub const WEB_TLS_DIRECTORY: &str = "/etc/chat-webs";
 
-/// Mount path of the Secret that contains the user accounts defined by the room's administrators.
-pub const ACCOUNTS_DIRECTORY: &str = "/etc/chat-accounts";
+/// Returns the mount path of the Secret that contains the user accounts defined by the room's administrators.
+///
+/// During a rollout, a pod with the previous template reads the new configuration. The path contains the Secret's name,
+/// so that such a pod finds no directory, and leaves the accounts unchanged.
+///
+/// The path must not be inside `/etc/chat-accounts`, which an older operator configures after a rollback. A node would
+/// find that directory without account files, and lock all accounts.
+pub fn accounts_directory(secret: &str) -> String {
+    format!("/etc/chat-account-secrets/{secret}")
+}
 
 /// Path of the CA bundle used to verify the certificates of push services.
 pub(crate) const PUSH_CA_FILE: &str = "/etc/chat-push-ca/ca.crt";

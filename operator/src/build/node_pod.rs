@@ -26,9 +26,9 @@ use workloads::template::{
 };
 
 use super::{
-    ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, HOOK_TOKENS_DIRECTORY,
-    IDENTITY_PROVIDER_CA_FILE, IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, PUSH_CA_FILE, STORE_CA_FILE,
-    STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEB_TLS_DIRECTORY, file_storage, metadata,
+    CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, HOOK_TOKENS_DIRECTORY, IDENTITY_PROVIDER_CA_FILE,
+    IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, PUSH_CA_FILE, STORE_CA_FILE, STORE_CREDENTIALS_FILE,
+    STORE_URL_FILE, WEB_TLS_DIRECTORY, accounts_directory, file_storage, metadata,
 };
 use crate::room::{ExternalStore, Room, RoomMode, Store};
 
@@ -255,8 +255,9 @@ fn certificate_volumes(room: &Room) -> Vec<MountedVolume> {
 }
 
 fn account_volumes(room: &Room) -> Vec<MountedVolume> {
-    let volume =
-        |secret| MountedVolume::read_only(volumes::secret(ACCOUNTS_VOLUME, secret), ACCOUNTS_DIRECTORY);
+    let volume = |secret| {
+        MountedVolume::read_only(volumes::secret(ACCOUNTS_VOLUME, secret), &accounts_directory(secret))
+    };
     let provider = room.identity_provider.as_ref();
     let client_secret = provider
         .and_then(|provider| provider.client_secret_from.as_ref())

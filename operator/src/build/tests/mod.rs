@@ -348,6 +348,18 @@ fn certificates_are_mounted_where_configured_and_follow_renewal() {
 }
 
 #[test]
+fn a_pod_with_another_accounts_secret_does_not_have_the_configured_directory() {
+    let directory = |secret: &str| {
+        let chat = json!({"accounts": {"secretName": secret}});
+        let room = crate::testing::room(json!({"mode": {"stateful": {}}, "chat": chat}));
+        validate(&room, &Observed::default(), &defaults()).unwrap().config.accounts.directory.unwrap()
+    };
+    let [staff, other] = ["staff", "staff.new"].map(directory);
+    assert!(!staff.starts_with(&other) && !other.starts_with(&staff));
+    assert!(!staff.starts_with("/etc/chat-accounts"), "a rollback would lock all accounts");
+}
+
+#[test]
 fn managed_accounts_secret_is_mounted_with_all_keys() {
     let room = |chat: &Value| {
         let room = crate::testing::room(json!({"mode": {"stateful": {}}, "chat": chat}));

@@ -11,7 +11,7 @@ use kube::ResourceExt;
 
 use super::{UserError, ValidationErrors};
 use crate::{
-    build::{ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, IDENTITY_PROVIDER_CA_FILE},
+    build::{CLIENT_SECRET_FILE, IDENTITY_PROVIDER_CA_FILE, accounts_directory},
     nodes::reported_status,
     reconcile::observe::Observed,
 };
@@ -166,7 +166,7 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -
     config::Accounts {
         registration: *registration == api::Registration::Open,
         required: *required,
-        directory: secret_name.as_ref().map(|_| ACCOUNTS_DIRECTORY.into()),
+        directory: secret_name.as_ref().map(|secret| accounts_directory(secret).into()),
         guests: guests.as_deref().map(configured_account),
         oidc: oidc.as_ref().map(|oidc| identity_provider(oidc, errors)),
         operators: operators.iter().map(|name| configured_account(name)).collect(),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Fact, FloodLimit};
 
-/// Maximum time by which a stored [`FileTime`] may be ahead of the current time. Synchronised clocks differ by far less.
+/// Maximum time by which a [`FileTime`] may be ahead of the current time. Synchronised clocks differ by far less.
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 
 /// The time at which a file last changed on a node, in Unix milliseconds.
@@ -22,13 +22,17 @@ pub struct FileTime(pub u64);
 impl FileTime {
     /// Returns the time to store, so that a node whose clock is ahead does not block later changes.
     pub fn clamped(self, now_ms: u64) -> Self {
-        self.min(Self(now_ms.saturating_add(MAX_CLOCK_SKEW_MS)))
+        if self.is_in_future(now_ms) { Self(now_ms) } else { self }
     }
 
-    /// Returns the time with which a file is compared. A stored time in the future comes from a clock that has since been
-    /// set back, and counts as the earliest time.
+    /// Returns the time with which a file is compared. A time in the future comes from a wrong clock, and counts as the
+    /// earliest time. Otherwise, it would win every comparison.
     pub fn unless_in_future(self, now_ms: u64) -> Self {
-        if self.clamped(now_ms) == self { self } else { Self::default() }
+        if self.is_in_future(now_ms) { Self::default() } else { self }
+    }
+
+    fn is_in_future(self, now_ms: u64) -> bool {
+        self.0 > now_ms.saturating_add(MAX_CLOCK_SKEW_MS)
     }
 }
 
@@ -42,7 +46,8 @@ pub struct PolicyVersion {
 impl PolicyVersion {
     /// Returns whether this version is newer than `stored`. The time decides only between equal revisions.
     pub fn supersedes(self, stored: Self, now_ms: u64) -> bool {
-        (self.revision, self.changed_at) > (stored.revision, stored.changed_at.unless_in_future(now_ms))
+        let sort_key = |version: Self| (version.revision, version.changed_at.unless_in_future(now_ms));
+        sort_key(self) > sort_key(stored)
     }
 }
 
@@ -90,8 +95,8 @@ pub struct SignInRules {
     pub username_claim: String,
     /// The claim that identifies a user in addition to `sub`, if one is configured.
     pub id_claim: Option<String>,
-    /// The `sub` or ID claim of the user to whom each account name is assigned.
-    pub links: BTreeMap<String, String>,
+    /// The hashed `sub` or ID claim of the user to whom each account name is assigned.
+    pub links: BTreeMap<String, Fact>,
     /// The names of the claims that the rules refer to.
     pub claim_names: BTreeSet<String>,
     pub allow: Vec<ClaimRule>,

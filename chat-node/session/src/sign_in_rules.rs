@@ -29,6 +29,8 @@ pub enum UserAttribute<'a> {
         name: &'a str,
         value: &'a str,
     },
+    /// The user's `sub` or ID claim, to which an account can be linked.
+    Id(&'a str),
 }
 
 impl UserAttribute<'_> {
@@ -46,6 +48,7 @@ impl UserAttribute<'_> {
                     if is_case_insensitive(name, value) { &value.to_ascii_lowercase() } else { value };
                 format!("claim {} {name} {value}", name.len())
             }
+            Self::Id(id) => format!("id {id}"),
         };
         Fact(Sha256::digest(text).into())
     }
@@ -71,7 +74,9 @@ pub fn compile_sign_in_rules(config: &NodeConfig) -> Arc<SignInRules> {
         previous_issuers: provider.previous_issuers.clone(),
         username_claim: provider.username_claim.clone(),
         id_claim: provider.id_claim.clone(),
-        links: provider.links.clone().unwrap_or_default(),
+        links: (provider.links.iter().flatten())
+            .map(|(account, id)| (account.clone(), UserAttribute::Id(id.trim()).to_fact()))
+            .collect(),
         claim_names: claim_names.map(|name| name.trim().to_owned()).collect(),
         allow: compile_all(provider.allow.as_deref().unwrap_or_default()),
         server_operators: compile_all(&config.accounts.operator_rules),

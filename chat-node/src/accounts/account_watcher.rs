@@ -16,7 +16,7 @@ use contract::config::NodeConfig;
 
 use crate::{
     accounts::managed_accounts::{
-        AccountsScan, DirectoryChecksum, ScanTimes, UnhashedPassword, visit_account_files,
+        AccountFile, AccountsScan, DirectoryChecksum, ScanTimes, UnhashedPassword, visit_account_files,
     },
     file_times,
     memory::reserve::MemoryReserve,
@@ -31,10 +31,39 @@ const POLL_INTERVAL_PER_FILE: Duration = Duration::from_millis(1);
 /// has truncated but not yet written.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 
+/// Whether the configuration file still names the accounts directory with which the node started.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum DirectoryRole {
+    #[default]
+    Configured,
+    /// The file names another directory, or none. The node leaves the accounts to the nodes that have restarted.
+    Replaced,
+    /// The replacement was reverted at this time. All files count as changed then, because other nodes may have applied
+    /// the other directory.
+    Reinstated(FileTime),
+}
+
+impl DirectoryRole {
+    /// Returns the role after the configuration file has changed to `new`, on a node that runs with `current`.
+    pub(crate) fn after_change(self, current: &NodeConfig, new: &NodeConfig) -> Self {
+        let Some(directory) = &current.accounts.directory else { return self };
+        if new.accounts.directory != current.accounts.directory {
+            return Self::Replaced;
+        }
+        // The operator increases the revision only with a change. If nothing else differs, the change was reverted before
+        // the kubelet delivered it, and it may have replaced the Secret.
+        let has_missed_revert = new.revision > current.revision
+            && NodeConfig { revision: current.revision, ..new.clone() } == *current
+            && file_times::is_kubelet_volume(directory);
+        if self == Self::Replaced || has_missed_revert { Self::Reinstated(file_times::now()) } else { self }
+    }
+}
+
 /// Spawns a thread that watches the accounts directory. It calls `publish` with an initial scan, and with another scan
 /// after every change.
 pub(crate) fn watch(
     config: &NodeConfig,
+    role: tokio::sync::watch::Receiver<DirectoryRole>,
     reserve: Arc<MemoryReserve>,
     mut publish: impl FnMut(Arc<AccountsScan>) + Send + 'static,
 ) -> io::Result<()> {
@@ -45,6 +74,7 @@ pub(crate) fn watch(
     let mut watcher = Watcher::new(directory, config.network.clone(), file_times::minimum_at_start(config));
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {
         loop {
+            watcher.set_role(*role.borrow());
             reserve.use_for_account_scan(|| {
                 if watcher.poll() {
                     reserve.set_managed_accounts(
@@ -66,8 +96,10 @@ struct Watcher {
     /// The IRC network name. It is part of the password salt, so that the same password has different hashes in different
     /// rooms.
     network: String,
+    role: DirectoryRole,
+    /// The time that counts for all older files in the next scan.
     minimum_time: FileTime,
-    /// The checksum of the files in `scan`, or `None` before the first scan. Changes are detected by checksum, because
+    /// The checksum of the files in `scan`, or `None` if a scan is due. Changes are detected by checksum, because
     /// a copy of up to 100,000 files would use too much memory.
     checksum: Option<Result<DirectoryChecksum, String>>,
     scan: Arc<AccountsScan>,
@@ -80,6 +112,7 @@ impl Watcher {
         Self {
             directory,
             network,
+            role: DirectoryRole::default(),
             minimum_time,
             checksum: None,
             scan: Arc::default(),
@@ -88,25 +121,43 @@ impl Watcher {
         }
     }
 
+    fn set_role(&mut self, role: DirectoryRole) {
+        if std::mem::replace(&mut self.role, role) != role
+            && let DirectoryRole::Reinstated(time) = role
+        {
+            self.minimum_time = time;
+            self.checksum = None;
+        }
+    }
+
+    fn visit_files(&self, visit: impl FnMut(AccountFile)) -> Result<DirectoryChecksum, String> {
+        if self.role == DirectoryRole::Replaced {
+            return Err("accounts.directory has changed: restart this node".to_owned());
+        }
+        visit_account_files(&self.directory, visit)
+    }
+
     /// Scans the directory if it has changed. Returns whether there is a new scan.
     fn poll(&mut self) -> bool {
-        let mut polled_checksum = visit_account_files(&self.directory, |_| {});
+        let mut polled_checksum = self.visit_files(|_| {});
         if self.checksum.as_ref() == Some(&polled_checksum) {
             return false;
         }
         let files = loop {
             thread::sleep(DEBOUNCE_DELAY);
             let mut files = Vec::new();
-            let checksum = visit_account_files(&self.directory, |file| files.push(file));
+            let checksum = self.visit_files(|file| files.push(file));
             if checksum == polled_checksum {
                 break checksum.map(|_| files);
             }
             polled_checksum = checksum;
         };
+        let now = file_times::now();
         let times = ScanTimes {
             directory: polled_checksum.as_ref().map(|checksum| checksum.changed_at).unwrap_or_default(),
-            minimum: self.minimum_time,
-            now: file_times::now(),
+            minimum: self.minimum_time.unless_in_future(now.0),
+            now,
+            is_kubelet_volume: file_times::is_kubelet_volume(&self.directory),
         };
         let (scan, unhashed) = AccountsScan::new(files, &self.scan, times);
         scan.log(&self.directory);
@@ -134,7 +185,7 @@ impl Watcher {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, os::unix::fs::symlink, path::Path};
 
     use super::*;
 
@@ -188,5 +239,35 @@ mod tests {
         for after in [times(&watcher), times(&start())] {
             assert_eq!([0, 1, 2].map(|index| after[index] > before[index]), [false, true, true]);
         }
+    }
+
+    /// Replaces the contents of a Secret volume, like the kubelet.
+    fn write_volume(volume: &Path, version: &str, files: &[(&str, &str)]) {
+        fs::create_dir(volume.join(version)).expect("created");
+        for (name, contents) in files {
+            fs::write(volume.join(version).join(name), contents).expect("written");
+            if !volume.join(name).is_symlink() {
+                symlink(format!("..data/{name}"), volume.join(name)).expect("linked");
+            }
+        }
+        symlink(version, volume.join("..data_tmp")).expect("linked");
+        fs::rename(volume.join("..data_tmp"), volume.join("..data")).expect("renamed");
+    }
+
+    #[test]
+    fn a_rewritten_secret_volume_makes_only_changed_entries_newer() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut watcher = Watcher::new(dir.path().into(), "chat".into(), FileTime::default());
+        let mut update = |version, bob, cy| {
+            write_volume(dir.path(), version, &[("ann", "one"), ("bob", bob), ("cy", cy), ("dee", "")]);
+            assert!(watcher.poll());
+            let entries = watcher.scan.entries().expect("a directory");
+            let of_entry = |name| entries.get(name).expect("an entry").changed_at;
+            [of_entry("ann"), of_entry("bob"), entries.last_removal_at()]
+        };
+        let times = [update("..1", "one", "one"), update("..2", "two", "one"), update("..3", "two", "")];
+        let is_newer = |step: usize| [0, 1, 2].map(|index| times[step][index] > times[step - 1][index]);
+        assert_eq!(is_newer(1), [false, true, false]);
+        assert_eq!(is_newer(2), [false, false, true]);
     }
 }

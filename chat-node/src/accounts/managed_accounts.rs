@@ -69,6 +69,28 @@ pub(super) struct ScanTimes {
     /// The time that counts for a change since the previous scan. The file itself can be older, for example after a
     /// symlink to the directory was switched back.
     pub(super) now: FileTime,
+    /// Whether all files are rewritten together, so that a new ctime says nothing about a single file.
+    pub(super) is_kubelet_volume: bool,
+}
+
+/// What a scan found on disk, and the time for which that counts as a change.
+#[derive(Clone, Copy)]
+struct ObservedTime {
+    ctime: FileTime,
+    changed_at: FileTime,
+}
+
+impl ScanTimes {
+    /// Returns the time that counts for a file in the first scan.
+    fn initial(self, ctime: FileTime) -> FileTime {
+        ctime.unless_in_future(self.now.0).max(self.minimum)
+    }
+
+    /// Returns the time that counts for a file whose contents are the same as in the previous scan.
+    fn unless_touched(self, previous: ObservedTime, ctime: FileTime) -> FileTime {
+        let is_touched = ctime != previous.ctime && !self.is_kubelet_volume;
+        if is_touched { self.now } else { previous.changed_at.max(self.minimum) }
+    }
 }
 
 /// The contents of the accounts directory.
@@ -76,8 +98,10 @@ pub(super) struct ScanTimes {
 pub(crate) struct AccountFiles {
     /// One entry for each file that is not blank.
     entries: ManagedEntries,
-    /// The checksum of each entry's file, in the order of the entries.
-    checksums: Vec<u64>,
+    /// The version of each entry's file, in the order of the entries.
+    versions: Vec<FileVersion>,
+    /// The latest ctime of the directory and of its files without an entry.
+    removal_ctime: FileTime,
     /// The files that cannot be used, by name.
     errors: BTreeMap<String, AccountFileError>,
     usable_count: u32,
@@ -85,11 +109,19 @@ pub(crate) struct AccountFiles {
     longest_name_bytes: usize,
 }
 
+#[derive(Debug)]
+struct FileVersion {
+    checksum: u64,
+    ctime: FileTime,
+}
+
 impl AccountFiles {
-    /// Returns the entry of `file` if this scan found the same contents.
-    fn unchanged_entry(&self, file: &AccountFile) -> Option<&ManagedEntry> {
+    /// Returns the entry of `file` and its times if this scan found the same contents.
+    fn unchanged_entry(&self, file: &AccountFile) -> Option<(&ManagedEntry, ObservedTime)> {
         let index = self.entries.index_of(&account_name(&file.name))?;
-        (self.checksums[index] == file.checksum).then(|| &self.entries.all()[index])
+        let (entry, version) = (&self.entries.all()[index], &self.versions[index]);
+        let time = ObservedTime { ctime: version.ctime, changed_at: entry.changed_at };
+        (version.checksum == file.checksum).then_some((entry, time))
     }
 }
 
@@ -301,15 +333,15 @@ fn build_accounts(
     files.sort_by_cached_key(|file| Folded::new(&account_name(&file.name)));
     reject_conflicting_names(&mut files);
     let mut entries = Vec::with_capacity(files.len());
-    let mut checksums = Vec::with_capacity(files.len());
+    let mut versions = Vec::with_capacity(files.len());
     let mut errors = BTreeMap::new();
-    let mut last_removal_at = times.directory.max(times.minimum);
+    let mut removal_ctime = times.directory;
     for file in files {
         let account = account_name(&file.name);
         let unchanged = previous.and_then(|previous| previous.unchanged_entry(&file));
         let mut entry = match file.credential_lines() {
             Ok(lines) => {
-                let known_password = unchanged.and_then(|entry| entry.credentials()?.password);
+                let known_password = unchanged.and_then(|(entry, _)| entry.credentials()?.password);
                 let (entry, password) = build_entry(&account, lines, known_password);
                 unhashed.extend(
                     password.map(|password| UnhashedPassword { entry_index: entries.len(), password }),
@@ -320,32 +352,34 @@ fn build_accounts(
                 let has_entry = matches!(error, AccountFileError::Unreadable(_));
                 errors.insert(file.name.clone(), error);
                 if !has_entry {
-                    last_removal_at = last_removal_at.max(file.changed_at);
+                    removal_ctime = removal_ctime.max(file.changed_at);
                     continue;
                 }
                 ManagedEntry::unusable(&account)
             }
         };
-        let minimum_time = match (unchanged, previous) {
-            (Some(unchanged), _) => unchanged.changed_at,
+        entry.changed_at = match (unchanged, previous) {
+            (Some((_, previous_time)), _) => times.unless_touched(previous_time, file.changed_at),
             (None, Some(_)) => times.now,
-            (None, None) => times.minimum,
+            (None, None) => times.initial(file.changed_at),
         };
-        entry.changed_at = file.changed_at.max(minimum_time);
         entries.push(entry);
-        checksums.push(file.checksum);
+        versions.push(FileVersion { checksum: file.checksum, ctime: file.changed_at });
     }
-    if let Some(previous) = previous {
+    let last_removal_at = if let Some(previous) = previous {
         let retained_count =
             entries.iter().filter(|entry| previous.entries.get(&entry.name).is_some()).count();
         let has_removals = retained_count < previous.entries.all().len();
-        last_removal_at =
-            last_removal_at.max(if has_removals { times.now } else { previous.entries.last_removal_at() });
-    }
+        let previous_time =
+            ObservedTime { ctime: previous.removal_ctime, changed_at: previous.entries.last_removal_at() };
+        if has_removals { times.now } else { times.unless_touched(previous_time, removal_ctime) }
+    } else {
+        times.initial(removal_ctime)
+    };
     let entries = ManagedEntries::from_sorted(entries, last_removal_at);
     let usable_count = u32::try_from(entries.usable().count()).unwrap_or(u32::MAX);
     let longest_name_bytes = entries.usable().map(|entry| entry.name.len()).max().unwrap_or_default();
-    AccountFiles { entries, checksums, errors, usable_count, longest_name_bytes }
+    AccountFiles { entries, versions, removal_ctime, errors, usable_count, longest_name_bytes }
 }
 
 impl AccountFile {

@@ -5,10 +5,13 @@ use std::{path::PathBuf, time::Duration};
 use chat_state::access::FileTime;
 use contract::config::NodeConfig;
 use serde_json::Value;
-use tokio::time::{self, MissedTickBehavior};
+use tokio::{
+    sync::watch,
+    time::{self, MissedTickBehavior},
+};
 
 use super::{Overrides, from_text, read_file};
-use crate::file_times;
+use crate::{accounts::account_watcher::DirectoryRole, file_times};
 
 /// Interval between reads of the configuration file.
 ///
@@ -24,6 +27,7 @@ pub(crate) struct FileWatch {
     last_read: Option<Result<String, String>>,
     /// Whether the contents in `last_read` have already been accepted or rejected.
     is_handled: bool,
+    accounts_directory_role: watch::Sender<DirectoryRole>,
 }
 
 impl FileWatch {
@@ -31,12 +35,18 @@ impl FileWatch {
         // Only regular files are watched, because a pipe can be read only once.
         let path = path.filter(|path| path.is_file());
         let initial_time = path.as_deref().map_or_else(file_times::now, file_times::changed_at);
-        Self { path, initial_time, overrides, last_read: None, is_handled: false }
+        let accounts_directory_role = watch::Sender::new(DirectoryRole::default());
+        Self { path, initial_time, overrides, last_read: None, is_handled: false, accounts_directory_role }
+    }
+
+    /// Returns a receiver for what the file says about the accounts directory with which the node started.
+    pub(crate) fn accounts_directory_role(&self) -> watch::Receiver<DirectoryRole> {
+        self.accounts_directory_role.subscribe()
     }
 
     /// Returns the time of the configuration with which the node starts.
     pub(crate) fn initial_time(&self, config: &NodeConfig) -> FileTime {
-        self.initial_time.max(file_times::minimum_at_start(config))
+        self.initial_time.unless_in_future(file_times::now().0).max(file_times::minimum_at_start(config))
     }
 
     /// Waits until the file contains a new configuration that can replace `current` without a restart.
@@ -63,7 +73,6 @@ impl FileWatch {
             }
             let parse = |text: String| from_text(Some(&file), &text, self.overrides.clone());
             let new = match text.and_then(|text| parse(text).map_err(|error| error.to_string())) {
-                Ok(new) if new == *current => continue,
                 Ok(new) => new,
                 Err(error) => {
                     tracing::warn!(
@@ -74,6 +83,10 @@ impl FileWatch {
                     continue;
                 }
             };
+            self.accounts_directory_role.send_modify(|role| *role = role.after_change(current, &new));
+            if new == *current {
+                continue;
+            }
             if current.without_reloadable_keys() == new.without_reloadable_keys() {
                 return new;
             }

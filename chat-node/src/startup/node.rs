@@ -15,7 +15,6 @@ use chat_log::{
 };
 use chat_raft::admin::control::Control;
 use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};
-use chat_state::access::FileTime;
 use contract::config::{LogConfig, NodeConfig};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -180,9 +179,8 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
             () = stop_signals.next() => return Ok(None),
         };
         let strict_transport = strict_transport(config, &addresses);
-        let changed_at = file_watch.initial_time(config);
         let node = Node::start(
-            (config, changed_at),
+            (config, &file_watch),
             strict_transport,
             opened,
             certificates,
@@ -267,7 +265,7 @@ struct Node {
 impl Node {
     /// Starts the workers, the snapshot writer and the other background threads for an opened log.
     fn start(
-        (config, changed_at): (&NodeConfig, FileTime),
+        (config, file_watch): (&NodeConfig, &FileWatch),
         strict_transport: StrictTransport,
         opened: OpenLog,
         certificates: Certificates,
@@ -276,6 +274,7 @@ impl Node {
         notices: &NotificationSender,
     ) -> Result<Self, NodeError> {
         let OpenLog { log, member, recovery_point, chunks, replicas, cluster } = opened;
+        let changed_at = file_watch.initial_time(config);
         let budget = MemoryBudget::from_config(config);
         let segments = SegmentStore::open(chunks, &recovery_point, budget.segments)
             .map(|store| store.with_replicas(replicas));
@@ -325,7 +324,8 @@ impl Node {
 
         memory::monitor::start(&shared_state, Arc::clone(&reserve)).map_err(system_error("a thread"))?;
 
-        watch_managed_accounts(config, &shared_state, reserve, notices).map_err(system_error("a thread"))?;
+        watch_managed_accounts(config, file_watch, &shared_state, reserve, notices)
+            .map_err(system_error("a thread"))?;
         let nonce = random_number();
         let starts = std::iter::repeat_n(recovery_point, config.workers);
         let mut workers = Vec::new();
@@ -546,12 +546,13 @@ impl StopSignals {
 /// Sends every scan of the managed accounts to all workers.
 fn watch_managed_accounts(
     config: &NodeConfig,
+    file_watch: &FileWatch,
     shared_state: &SharedState,
     reserve: Arc<MemoryReserve>,
     notices: &NotificationSender,
 ) -> std::io::Result<()> {
     let (worker_pool, notices) = (Arc::clone(&shared_state.worker_pool), notices.clone());
-    account_watcher::watch(config, reserve, move |scan| {
+    account_watcher::watch(config, file_watch.accounts_directory_role(), reserve, move |scan| {
         worker_pool.broadcast(|| WorkerCommand::AccountsScanned(Arc::clone(&scan)));
         // The receiver exists as long as the process.
         let _ = notices.send(Notification::AccountsScanned);

@@ -248,7 +248,7 @@ fn access_policy() -> AccessPolicy {
         previous_issuers: vec!["https://b".into()],
         username_claim: "name".into(),
         id_claim: Some("oid".into()),
-        links: [("ann".into(), "1".into())].into(),
+        links: [("ann".into(), Fact([9; 32]))].into(),
         claim_names: ["groups".into()].into(),
         allow: rules(1),
         server_operators: rules(2),

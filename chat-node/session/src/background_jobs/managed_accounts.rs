@@ -12,12 +12,12 @@ use chat_state::{
 };
 
 use crate::{
-    background_jobs::requests::{Job, JobRequests},
+    background_jobs::{
+        FILE_PROPAGATION_MS,
+        requests::{Job, JobRequests},
+    },
     room::{RoomView, managed_entries::ManagedEntries},
 };
-
-/// Time within which every node is expected to see a changed Secret or ConfigMap: twice the kubelet's default delay.
-const SECRET_PROPAGATION_MS: u64 = 180_000;
 
 /// Maximum number of account changes that are proposed per tick. Limits the memory used by queued requests.
 const MAX_CHANGES_PER_RUN: usize = 10_000;
@@ -39,6 +39,8 @@ pub(super) struct ManagedAccounts {
     sync_settings: Option<SyncSettings>,
     /// [`Directory::account_file_change_count`] at the start of the synchronisation.
     file_change_count: u64,
+    /// Whether the synchronisation was restarted because the log has changed an account.
+    is_resync: bool,
     /// An account whose file is outdated, and the monotonic time at which to warn about it.
     outdated_warning: Option<(String, u64)>,
 }
@@ -88,10 +90,14 @@ impl ManagedAccounts {
         if has_new_settings || has_missed_changes {
             entries.restart_sync();
             self.file_change_count = directory.account_file_change_count();
+            self.is_resync = !has_new_settings;
             self.outdated_warning = None;
         }
         entries.retry_blocked(directory);
-        let mut step = SyncStep { room, entries, changes: Vec::new(), outdated_account: None };
+        // The change that causes a resync was committed after this node's scan. A file time that is still ahead of the
+        // log's time therefore comes from a wrong clock, even if this node's own clock agrees with it.
+        let now_ms = if self.is_resync { directory.time_ms() } else { room.file_comparison_time_ms() };
+        let mut step = SyncStep { room, entries, now_ms, changes: Vec::new(), outdated_account: None };
         if !entries.all_synced().is_reached(directory) {
             step.advance();
         }
@@ -104,10 +110,10 @@ impl ManagedAccounts {
         self.warn_if_still_outdated(outdated_account, job_requests.now.monotonic_ms);
     }
 
-    /// Logs a warning if this node's files have not caught up within [`SECRET_PROPAGATION_MS`].
+    /// Logs a warning if this node's files have not caught up within [`FILE_PROPAGATION_MS`].
     fn warn_if_still_outdated(&mut self, outdated_account: Option<String>, now_ms: u64) {
         if self.outdated_warning.is_none() {
-            self.outdated_warning = outdated_account.map(|account| (account, now_ms + SECRET_PROPAGATION_MS));
+            self.outdated_warning = outdated_account.map(|account| (account, now_ms + FILE_PROPAGATION_MS));
         }
         if let Some((account, _)) = self.outdated_warning.take_if(|(_, due_ms)| now_ms >= *due_ms) {
             tracing::warn!(
@@ -123,6 +129,8 @@ impl ManagedAccounts {
 struct SyncStep<'a> {
     room: &'a RoomView,
     entries: &'a ManagedEntries,
+    /// The time after which a time in `entries` lies in the future.
+    now_ms: u64,
     /// The accounts that must still be locked, created or updated. At most [`MAX_CHANGES_PER_RUN`].
     changes: Vec<AccountChange>,
     /// An account that differs from the log, which reflects a later change.
@@ -159,12 +167,13 @@ impl SyncStep<'_> {
                 entry.synced.set(directory);
                 continue;
             }
+            let changed_at = entry.changed_at.unless_in_future(self.now_ms);
             match entry.credentials() {
                 None => has_waiting_entries = true,
                 Some(credentials) if directory.is_managed_with_credentials(&entry.name, &credentials) => {
                     entry.synced.set(directory);
                 }
-                Some(_) if self.is_outdated(&entry.name, entry.changed_at) => {
+                Some(_) if self.is_outdated(&entry.name, changed_at) => {
                     self.outdated_account = Some(entry.name.to_string());
                     entry.synced.set(directory);
                 }
@@ -172,7 +181,7 @@ impl SyncStep<'_> {
                 credentials @ Some(_) => self.changes.push(AccountChange {
                     account: entry.name.to_string(),
                     credentials,
-                    changed_at: entry.changed_at,
+                    changed_at,
                 }),
             }
         }
@@ -189,7 +198,7 @@ impl SyncStep<'_> {
         let is_locked = |name: &str| {
             if has_grace { directory.is_managed_account_removed(name) } else { directory.is_locked(name) }
         };
-        let changed_at = entries.last_removal_at();
+        let changed_at = entries.last_removal_at().unless_in_future(self.now_ms);
         let removed = directory
             .accounts()
             .filter(|account| account.is_managed() && entries.get(&account.name).is_none())

@@ -50,7 +50,7 @@ use chat_state::{
 
 use crate::{
     background_jobs::{
-        access_policy::propose_access_policy,
+        access_policy::{OutdatedRevisionWarning, propose_access_policy},
         channels::{drop_ended_incarnations, set_declared_modes, set_history_share},
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
@@ -78,6 +78,9 @@ const DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS: u64 = 60 * 60 * 1000;
 /// Interval between `ForceSnapshot` commands while the room is full. Only snapshots and new entries free the memory of
 /// buffered messages and events, and a full room has almost no entries.
 const FULL_ROOM_SNAPSHOT_INTERVAL_MS: u64 = 60_000;
+
+/// Time within which every node is expected to see a changed Secret or ConfigMap: twice the kubelet's default delay.
+const FILE_PROPAGATION_MS: u64 = 180_000;
 
 /// Maximum number of quitting users that [`BackgroundJobs::run`] removes at a time. It is called in every iteration of
 /// the event loop, so examining all of them would take quadratic time when a crowd leaves.
@@ -113,6 +116,7 @@ pub struct BackgroundJobs {
     ever_alive: BTreeSet<Incarnation>,
     /// The monotonic time at which each node process was first seen to miss its heartbeats, in milliseconds.
     unresponsive_since: BTreeMap<Incarnation, u64>,
+    outdated_revision_warning: OutdatedRevisionWarning,
     managed_accounts: ManagedAccounts,
     deletions: Deletions,
     revocations: Revocations,
@@ -189,6 +193,7 @@ impl BackgroundJobs {
             leadership: Leadership::SINGLE_NODE,
             ever_alive: BTreeSet::new(),
             unresponsive_since: BTreeMap::new(),
+            outdated_revision_warning: OutdatedRevisionWarning::default(),
             managed_accounts: ManagedAccounts::default(),
             deletions: Deletions::default(),
             revocations: Revocations::default(),
@@ -338,6 +343,7 @@ impl BackgroundJobs {
         };
         // First, so that no committed revision lacks its policy.
         propose_access_policy(room, &mut job_requests);
+        self.outdated_revision_warning.run(room, now.monotonic_ms);
         // Hold back new settings until grace periods are enabled. Otherwise, a restored or upgraded room would
         // immediately delete whatever is missing from them.
         let will_get_grace_periods = self.running_nodes_support_grace_periods(directory, incarnation);

@@ -188,7 +188,6 @@ fn a_clock_that_was_ahead_does_not_block_a_removal() {
         let skew_ms = if is_log_ahead { YEAR_MS } else { 0 };
         room.now.unix_ms += skew_ms;
         start_other_node(&mut room, files(&[("ann", time), ("bob", time), ("cy", future)], future), |_| {});
-        room.stop_other_node();
         room.now.unix_ms -= skew_ms;
         room.advance_time(61_000);
         assert!(signs_in(&mut room, "cy"));
@@ -196,6 +195,35 @@ fn a_clock_that_was_ahead_does_not_block_a_removal() {
         scan(&mut room, &[("ann", time), ("bob", time)], removed_at);
         assert!(!signs_in(&mut room, "cy"), "{is_log_ahead}");
     }
+}
+
+#[test]
+fn a_configuration_file_from_the_future_does_not_undo_a_change() {
+    let (mut room, time) = new_room(FeatureLevel::SUPPORTED);
+    start_other_node(&mut room, files(&[("ann", time), ("bob", time)], time), |config| {
+        config.changed_at = FileTime(time.0 + YEAR_MS);
+    });
+    room.reconfigure(|config| config.access.account_required = true);
+    room.advance_time(SETTLE_MS);
+    assert!(!admits_guests(&mut room));
+}
+
+#[test]
+fn a_node_with_a_lower_revision_does_not_commit_the_first_policy() {
+    let (mut room, _) = new_room(FeatureLevel(8));
+    room.reconfigure(|config| config.revision = Some(10));
+    room.advance_time(SETTLE_MS);
+    room.config.revision = Some(9);
+    room.level = FeatureLevel::SUPPORTED;
+    room.restart();
+    room.advance_time(SETTLE_MS);
+    assert_eq!(room.worker.directory().level(), FeatureLevel::SUPPORTED);
+    let output = visit(&mut room, &["OPER ann correct-horse"]);
+    assert!(!output.contains(" 381 "), "{output}");
+    room.reconfigure(|config| config.revision = Some(10));
+    room.advance_time(SETTLE_MS);
+    assert!(room.worker.directory().access_policy().is_some());
+    assert!(visit(&mut room, &["OPER ann correct-horse"]).contains(" 381 "));
 }
 
 #[test]

@@ -71,8 +71,9 @@ impl Policy {
             let texts = iter::once(format!("{issuer}\n{}", claims.subject)).chain(by_id);
             texts.map(|text| IdentityHash(Sha256::digest(text).into()))
         };
-        let is_own = |subject: &str| subject == claims.subject || id.is_some_and(|(_, id)| id == subject);
-        let link = rules.links.iter().find(|(_, subject)| is_own(subject.trim()));
+        let own_ids = [Some(claims.subject.as_str()), id.map(|(_, id)| id)];
+        let own_ids = own_ids.map(|id| id.map(|id| UserAttribute::Id(id).to_fact()));
+        let link = rules.links.iter().find(|(_, linked)| own_ids.iter().flatten().any(|id| id == *linked));
         // Clamp the issue time, so that a token dated in the future does not take precedence over later
         // tokens.
         let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -162,6 +163,22 @@ mod tests {
             .map_to_user(&rules, &Claims { subject: "1".into(), all: all.as_object().unwrap().clone() });
         assert!(rules.admits(&user.attestation.facts));
         assert_eq!(user.account, Ok(("ann".to_owned(), NameSource::Username)));
+    }
+
+    #[test]
+    fn a_link_matches_by_its_hash() {
+        let links = json!({"root": " ann@example.org"});
+        let oidc =
+            json!({"issuer": "https://a.example", "clientId": "c", "idClaim": "email", "links": links});
+        let config = serde_json::from_value(json!({"accounts": {"oidc": oidc}})).unwrap();
+        let policy = Policy::from_config(&config).unwrap();
+        let rules = &policy.configured_rules;
+        assert!(!serde_json::to_string(&**rules).unwrap().contains("ann@"));
+        for (email, is_linked) in [("ann@example.org", true), ("Ann@example.org", false)] {
+            let all = json!({"email": email}).as_object().unwrap().clone();
+            let user = policy.map_to_user(rules, &Claims { subject: "1".into(), all });
+            assert_eq!(user.account == Ok(("root".to_owned(), NameSource::Link)), is_linked, "{email}");
+        }
     }
 
     #[test]

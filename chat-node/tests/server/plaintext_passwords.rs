@@ -39,18 +39,18 @@ fn proxy_header() -> HeaderBuilder {
     HeaderBuilder::v2_proxy(client, client)
 }
 
-fn connect_through_proxy(to: SocketAddr, header: HeaderBuilder) -> TcpStream {
+fn connect_through_proxy(to: SocketAddr, header: &HeaderBuilder) -> TcpStream {
     let mut stream = TcpStream::connect(to).expect("connected");
     stream.write_all(&header.build()).expect("sent");
     stream
 }
 
 fn remote_client(node: &Node) -> Client {
-    Client::plain(connect_through_proxy(node.irc, proxy_header()))
+    Client::plain(connect_through_proxy(node.irc, &proxy_header()))
 }
 
 fn remote_tls_stream(fixture: &Fixture) -> TlsStream {
-    let stream = connect_through_proxy(fixture.node.address("ircs"), proxy_header());
+    let stream = connect_through_proxy(fixture.node.address("ircs"), &proxy_header());
     pki::wrap_stream(stream, &fixture.client_config, SERVER_NAME)
 }
 
@@ -150,7 +150,7 @@ fn passwords_are_accepted_over_tls_from_a_proxy_that_terminated_it_and_over_loop
     for (path, mut client) in [
         ("loopback", Client::tcp(node)),
         ("TLS", Client::tls(remote_tls_stream(&fixture))),
-        ("PROXY", Client::plain(connect_through_proxy(node.irc, proxy_header().with_ssl(tls)))),
+        ("PROXY", Client::plain(connect_through_proxy(node.irc, &proxy_header().with_ssl(tls)))),
         ("WEBIRC", gateway("secure")),
         ("HTTPS proxy", Client::websocket_with_headers(web, &https).expect("upgraded")),
     ] {

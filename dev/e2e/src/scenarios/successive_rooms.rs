@@ -100,8 +100,8 @@ pub(super) async fn renamed_room_finds_its_data_after_a_rollback(world: &mut Wor
     room.deploy(&values).await?;
     check_messages(room, &messages).await.context("after the reinstallation")?;
 
-    // The backup of a restore is a second candidate.
-    delete_room(room).await?;
+    // The backup of a restore is a second candidate. The old pod must be gone before the check for new pods.
+    room.kubectl(&["delete", "chatroom", room.name, "--cascade=foreground"]).await?;
     let backups = json!({"volume": {"claimName": "market-backups"}});
     create_room(room, json!({"mode": values["mode"], "restore": {"from": backups}})).await?;
     room.wait_condition("Stalled", "True", &["choose its data"], WAIT_TIMEOUT).await?;

@@ -137,7 +137,7 @@ async fn restore_waits_for_a_choice_between_the_store_and_the_backup() {
         let server = after_first_room("postgres").await;
         recreate(&server, "second");
         server.edit_room(|room| {
-            room["spec"]["restore"] = json!({"from": {"volume": {"claimName": "backups"}}})
+            room["spec"]["restore"] = json!({"from": {"volume": {"claimName": "backups"}}});
         });
         answer(&server, &question(&server).await, choice);
         assert_eq!(configured_identity(&server).await.as_deref(), Some(identity));

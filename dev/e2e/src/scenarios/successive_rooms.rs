@@ -97,11 +97,13 @@ pub(super) async fn renamed_room_finds_its_data_after_a_rollback(world: &mut Wor
     check_messages(room, &messages).await.context("after the rollback")?;
 
     helm(&["uninstall", "market", "--wait"]).await?;
+    wait_until_pods_are_gone(room).await?;
     room.deploy(&values).await?;
     check_messages(room, &messages).await.context("after the reinstallation")?;
 
-    // The backup of a restore is a second candidate. The old pod must be gone before the check for new pods.
-    room.kubectl(&["delete", "chatroom", room.name, "--cascade=foreground"]).await?;
+    // The backup of a restore is a second candidate.
+    delete_room(room).await?;
+    wait_until_pods_are_gone(room).await?;
     let backups = json!({"volume": {"claimName": "market-backups"}});
     create_room(room, json!({"mode": values["mode"], "restore": {"from": backups}})).await?;
     room.wait_condition("Stalled", "True", &["choose its data"], WAIT_TIMEOUT).await?;
@@ -191,6 +193,15 @@ async fn check_messages(room: Room<'_>, expected: &[(String, String)]) -> Result
 async fn run_first_command(room: Room<'_>, message: &str) -> Result<()> {
     let command = message.split('`').find_map(|part| part.strip_prefix("kubectl ")).context("no command")?;
     room.cluster.kubectl(&command.split(' ').collect::<Vec<_>>()).await.map(drop)
+}
+
+/// Waits for the pods of a deleted room, which outlast the ChatRoom while they drain.
+async fn wait_until_pods_are_gone(room: Room<'_>) -> Result<()> {
+    let are_gone = async || {
+        let count = room.pods().await?.len();
+        Ok(if count == 0 { Ok(()) } else { Err(format!("{count} pods")) })
+    };
+    room.cluster.wait_until("the deleted room's pods are gone", WAIT_TIMEOUT, are_gone).await
 }
 
 async fn delete_room(room: Room<'_>) -> Result<()> {

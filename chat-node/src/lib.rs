@@ -29,6 +29,7 @@ mod file_times;
 mod files;
 mod stalls;
 mod startup;
+mod storage_monitor;
 // Gated on debug builds rather than on a test-only Cargo feature, which would make Cargo build the crate
 // twice.
 #[cfg(debug_assertions)]

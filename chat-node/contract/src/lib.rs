@@ -42,6 +42,7 @@ pub mod setting_ranges;
 pub mod sign_in_rules;
 pub mod split_history;
 pub mod status;
+pub mod storage;
 pub mod text_encoding;
 #[cfg(feature = "yaml")]
 pub mod yaml;

@@ -14,7 +14,7 @@ use chat_entry::{
 };
 pub use chat_entry::{entry::Request, leadership::Leadership};
 use chat_features::FeatureLevel;
-pub use contract::status::Durability;
+pub use contract::{status::Durability, storage::StorageUsage};
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
@@ -39,6 +39,9 @@ pub trait Log: Send + Sync {
     fn store_replicas(&self) -> Option<u16> {
         None
     }
+
+    /// Returns the usage of the disk or store, or `None` if it is unknown. May block to list a directory.
+    fn storage_usage(&self) -> Option<StorageUsage>;
 
     /// Subscribes to the log, starting at the given index in each shard.
     ///

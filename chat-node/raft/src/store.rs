@@ -16,7 +16,7 @@ use chat_entry::{
 };
 use chat_features::{Feature, FeatureLevel};
 use chat_log::{
-    log::{Durability, RejectReason},
+    log::{Durability, RejectReason, StorageUsage},
     progress::Progress,
     shared::store::{Extent, HeartbeatResponse, Reader, Store, StoreError, StoredEntry},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
@@ -187,6 +187,10 @@ impl Store for RaftStore {
         let shard = ShardId(self.node.disk_health.compaction_blocked_by()?);
         let extent = self.node.group(shard)?.state_machine.extent();
         (extent.snapshot < extent.last && !self.node.purges.is_pending(shard)).then_some(shard)
+    }
+
+    fn storage_usage(&self) -> Option<StorageUsage> {
+        self.node.snapshots.measure_usage(self.node.disk_health.unused_wal_bytes()).ok()
     }
 
     fn disk_usage_bytes(&self) -> u64 {

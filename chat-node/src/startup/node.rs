@@ -51,6 +51,7 @@ use crate::{
         settings,
         startup_admin::StartupAdmin,
     },
+    storage_monitor,
     worker::{
         WorkerInbox, WorkerSetup, WorkerThread,
         job_runner::JobRunner,
@@ -323,6 +324,7 @@ impl Node {
         });
 
         memory::monitor::start(&shared_state, Arc::clone(&reserve)).map_err(system_error("a thread"))?;
+        storage_monitor::start(&shared_state).map_err(system_error("a thread"))?;
 
         watch_managed_accounts(config, file_watch, &shared_state, reserve, notices)
             .map_err(system_error("a thread"))?;

@@ -378,6 +378,7 @@ impl WorkerThread {
                     self.core.set_memory_pressure(pressure);
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
                 }
+                WorkerCommand::StorageUsage(usage) => self.core.set_storage_usage(usage),
                 WorkerCommand::PostHookMessage(request) if self.unsent_requests.is_empty() => {
                     self.hook_posts.post(&mut self.core, request, now);
                 }

@@ -415,6 +415,11 @@ impl LocalLog {
         self.wal.bytes()
     }
 
+    /// Returns the space that is preallocated for further entries.
+    pub fn unused_bytes(&self) -> u64 {
+        self.wal.unused_bytes()
+    }
+
     /// Returns the encoded size of the most recent batch, in bytes.
     pub fn last_batch_bytes(&self) -> usize {
         self.batch.len()

@@ -9,6 +9,7 @@ use std::{
     io,
     sync::{
         Arc, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
         mpsc::{self, SyncSender, TrySendError},
     },
     thread::JoinHandle,
@@ -23,7 +24,10 @@ use crate::{
     clock::Clock,
     committer::Committer,
     local::LocalLog,
-    log::{AppendError, Durability, Leadership, Log, LogStatus, RejectReason, Request, SubscribeError},
+    log::{
+        AppendError, Durability, Leadership, Log, LogStatus, RejectReason, Request, StorageUsage,
+        SubscribeError,
+    },
     log_thread::{
         queue::{Queue, QueueItem},
         storage::Storage,
@@ -90,6 +94,8 @@ type SnapshotJob = (NewSnapshot, oneshot::Sender<Result<Snapshot, SnapshotError>
 struct Shared {
     queue: Queue,
     status: Mutex<LogStatus>,
+    /// The value of [`LocalLog::unused_bytes`] after the latest disk operation.
+    unused_bytes: AtomicU64,
 }
 
 impl Shared {
@@ -119,6 +125,7 @@ impl LocalLogHandle {
         let shared = Arc::new(Shared {
             queue: Queue::new(options.max_queued_requests, options.max_queued_bytes),
             status: Mutex::new(status),
+            unused_bytes: AtomicU64::new(log.unused_bytes()),
         });
         let storage =
             Storage::new(Arc::clone(&shared), Committer::new(log), clock, options.clone(), on_fatal);
@@ -155,6 +162,10 @@ impl Drop for LocalLogHandle {
 impl Log for LocalLogHandle {
     fn durability(&self) -> Durability {
         Durability::LocalFsync
+    }
+
+    fn storage_usage(&self) -> Option<StorageUsage> {
+        self.store.measure_usage(self.shared.unused_bytes.load(Ordering::Relaxed)).ok()
     }
 
     /// Subscribes to the log, blocking until the storage thread responds.

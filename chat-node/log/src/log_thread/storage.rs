@@ -1,6 +1,10 @@
 //! The storage thread: commits requests and delivers entries to subscribers.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use chat_entry::ids::{Index, ShardId};
 
@@ -192,6 +196,7 @@ impl Storage {
         self.shared.status().disk_busy_since_ms = Some(since);
         let result = run(&mut self.committer);
         self.shared.status().disk_busy_since_ms = None;
+        self.shared.unused_bytes.store(self.committer.log().unused_bytes(), Ordering::Relaxed);
         result.map_err(Into::into)
     }
 

@@ -32,7 +32,10 @@ use super::{
 };
 use crate::{
     backoff::Backoff,
-    log::{AppendError, Durability, Leadership, Log, LogStatus, RejectReason, Request, SubscribeError},
+    log::{
+        AppendError, Durability, Leadership, Log, LogStatus, RejectReason, Request, StorageUsage,
+        SubscribeError,
+    },
     log_thread::{LocalLogOptions, OnFatal},
     progress::Progress,
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
@@ -245,6 +248,10 @@ impl<S: Store> Log for SharedLogHandle<S> {
 
     fn store_replicas(&self) -> Option<u16> {
         self.store.replicas()
+    }
+
+    fn storage_usage(&self) -> Option<StorageUsage> {
+        self.store.storage_usage()
     }
 
     fn subscribe(&self, from: BTreeMap<ShardId, Index>) -> Result<Subscriber, SubscribeError> {

@@ -29,7 +29,7 @@ use chat_features::FeatureLevel;
 
 use crate::{
     cause::Cause,
-    log::{Durability, RejectReason},
+    log::{Durability, RejectReason, StorageUsage},
     progress::Progress,
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
@@ -137,6 +137,11 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the current number of replicas of the log. `None` means that the chat nodes do not manage the
     /// store's replication.
     fn replicas(&self) -> Option<u16> {
+        None
+    }
+
+    /// Implements [`Log::storage_usage`](crate::log::Log::storage_usage). A remote store returns its latest measurement.
+    fn storage_usage(&self) -> Option<StorageUsage> {
         None
     }
 

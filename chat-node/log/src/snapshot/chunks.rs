@@ -5,7 +5,11 @@ use std::{collections::BTreeSet, io, ops::Range, sync::PoisonError};
 use chat_entry::ids::ShardId;
 
 use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format, io_error, snapshot_indexes};
-use crate::chunks::{ChunkError, Chunks};
+use crate::{
+    chunks::{ChunkError, Chunks},
+    log::StorageUsage,
+    wal::snapshot_reserve_bytes,
+};
 
 impl SnapshotStore {
     /// Marks a chunk for repair after reading it for a peer failed. The peer's transfer resumes after the
@@ -17,6 +21,18 @@ impl SnapshotStore {
     /// Returns the free space on the disk, in bytes.
     pub fn free_bytes(&self) -> io::Result<u64> {
         self.disk.free_bytes()
+    }
+
+    /// Measures the usage of the data directory. `unused_log_bytes` is the space that the write-ahead log has
+    /// preallocated but not filled yet, which counts as free.
+    pub fn measure_usage(&self, unused_log_bytes: u64) -> io::Result<StorageUsage> {
+        let file_bytes: u64 = self.disk.list()?.iter().map(|file| file.length).sum();
+        let capacity_bytes = file_bytes.saturating_add(self.free_bytes()?);
+        Ok(StorageUsage {
+            used_bytes: file_bytes.saturating_sub(unused_log_bytes),
+            capacity_bytes: Some(capacity_bytes),
+            reserved_bytes: snapshot_reserve_bytes(capacity_bytes),
+        })
     }
 
     pub(super) fn read_range(&self, file: &str, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {

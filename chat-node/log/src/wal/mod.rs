@@ -45,11 +45,11 @@ pub use lost_end::{LossKind, LostEnd};
 pub(crate) use marker::MARKER_PREFIX;
 pub use read::{Cursor, OwnedRecord, Reader};
 use recover::RecoveredLog;
-pub(crate) use segment::min_free_bytes_beside;
 use segment::{
     EntryRange, Segment, create_first_segment, create_segment, mark_as_newest, reopen_segment,
     to_append_error,
 };
+pub(crate) use segment::{min_free_bytes_beside, snapshot_reserve_bytes};
 
 use crate::disk::{Disk, DiskFile, is_out_of_space};
 

@@ -44,6 +44,11 @@ impl EffectiveSizes {
     }
 }
 
+/// Returns the space that a log with the default options leaves free for snapshots on a disk of `disk_bytes`.
+pub(crate) fn snapshot_reserve_bytes(disk_bytes: u64) -> u64 {
+    EffectiveSizes::for_disk(disk_bytes, &WalOptions::new(0)).reserve
+}
+
 /// Returns the total size of all files in the data directory.
 fn used_bytes(disk: &dyn Disk) -> io::Result<u64> {
     Ok(disk.list()?.iter().map(|file| file.length).sum())

@@ -150,6 +150,11 @@ impl DiskHealth {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the space that the write-ahead log has preallocated for further records.
+    pub fn unused_wal_bytes(&self) -> u64 {
+        self.unused_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns the Raft group that must take a snapshot before old log files can be deleted, if any.
     pub fn compaction_blocked_by(&self) -> Option<u16> {
         self.compaction_blocked_by

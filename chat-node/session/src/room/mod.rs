@@ -50,6 +50,8 @@ pub(crate) struct RoomView {
     pub(crate) managed_entries: Option<ManagedEntries>,
     /// The reason why the log currently rejects requests, or `None` if it accepts them.
     pub(crate) read_only: Option<String>,
+    /// The latest usage of the disk or store that holds this node's log, or `None` if it is unknown.
+    pub(crate) storage_usage: Option<contract::storage::StorageUsage>,
     backlog: Backlog,
 }
 
@@ -67,6 +69,7 @@ impl RoomView {
             is_registering_again: false,
             managed_entries: None,
             read_only: None,
+            storage_usage: None,
             backlog: Backlog::default(),
         }
     }

@@ -1,5 +1,7 @@
 //! Input about the node's load: memory pressure, backlogs, and requests to move clients to other nodes.
 
+use contract::storage::StorageUsage;
+
 use crate::{relocation::ShedClients, room::backpressure::MemoryPressure, types::Now, worker::Worker};
 
 impl Worker {
@@ -15,6 +17,15 @@ impl Worker {
 
     pub fn set_memory_pressure(&mut self, pressure: MemoryPressure) {
         self.room.set_memory_pressure(pressure);
+    }
+
+    /// Returns the latest usage of the disk or store, or `None` if it is unknown.
+    pub fn storage_usage(&self) -> Option<StorageUsage> {
+        self.room.storage_usage
+    }
+
+    pub fn set_storage_usage(&mut self, usage: StorageUsage) {
+        self.room.storage_usage = Some(usage);
     }
 
     /// Returns the error message if any shard is rejecting messages because of overload.

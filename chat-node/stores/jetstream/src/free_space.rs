@@ -5,10 +5,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, AtomicI64, Ordering},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
 };
 
 use async_nats::jetstream::stream::{Info, StorageType};
+use chat_log::log::StorageUsage;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -43,6 +47,8 @@ pub(crate) struct SpaceTracker {
     appendable_bytes: AtomicI64,
     /// Number of free bytes at the last heartbeat, including the space reserved for snapshots.
     free_bytes: AtomicI64,
+    /// The usage of the limit with the least free space at the last heartbeat, or the stream's size if there is no limit.
+    usage: Mutex<Option<StorageUsage>>,
     is_low: AtomicBool,
     /// Whether the servers have rejected an append for lack of space since the last successful probe write.
     append_was_rejected: AtomicBool,
@@ -83,6 +89,7 @@ impl Default for SpaceTracker {
         Self {
             appendable_bytes: AtomicI64::new(i64::MAX),
             free_bytes: AtomicI64::new(i64::MAX),
+            usage: Mutex::default(),
             is_low: AtomicBool::new(false),
             append_was_rejected: AtomicBool::new(false),
         }
@@ -109,10 +116,8 @@ impl SpaceTracker {
             .is_ok_and(|bytes| bytes <= self.free_bytes.load(Ordering::Relaxed))
     }
 
-    /// Returns the free space at the last refresh, or `None` if the stream and the account have no limit.
-    pub(crate) fn measured_free_bytes(&self) -> Option<u64> {
-        let free = self.free_bytes.load(Ordering::Relaxed);
-        (free != i64::MAX).then(|| u64::try_from(free).unwrap_or(0))
+    pub(crate) fn usage(&self) -> Option<StorageUsage> {
+        *self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Subtracts the size of a new log entry from the estimated space that is left for appends.
@@ -141,6 +146,14 @@ impl SpaceTracker {
             (account.limits_for_stream(info).chain([(info.state.bytes, info.config.max_bytes)]))
                 .filter(|(_, limit)| *limit > 0)
                 .collect();
+        let usages = limits.iter().map(|(used, limit)| StorageUsage {
+            used_bytes: *used,
+            capacity_bytes: Some(limit.cast_unsigned()),
+            reserved_bytes: (limit / THRESHOLD_DENOMINATOR * LOW_SPACE_THRESHOLD).cast_unsigned(),
+        });
+        let unlimited = StorageUsage { used_bytes: info.state.bytes, ..StorageUsage::default() };
+        let usage = usages.min_by_key(|usage| usage.free_bytes()).unwrap_or(unlimited);
+        *self.usage.lock().unwrap_or_else(PoisonError::into_inner) = Some(usage);
         let free_beyond = |parts: i64| {
             let free = |(used, limit): &(u64, i64)| {
                 limit - i64::try_from(*used).unwrap_or(*limit) - limit / THRESHOLD_DENOMINATOR * parts

@@ -1,7 +1,7 @@
 //! Measures the space for a restore, and purges the messages of a restore that does not fit.
 
 use bytes::Bytes;
-use chat_log::{restore::RestoreTarget, shared::store::StoreError, snapshot::NewSnapshot};
+use chat_log::{log::StorageUsage, restore::RestoreTarget, shared::store::StoreError, snapshot::NewSnapshot};
 
 use crate::{
     api::PurgeScope,
@@ -19,7 +19,7 @@ impl RestoreTarget for JetStreamStore {
         let failed = |error| self.connections.handle_request_error(&connection, error);
         let info = connection.stream_info(&names.stream).await.map_err(failed)?;
         space.refresh_and_check_full(names, &connection, &info).await.map_err(failed)?;
-        Ok(space.measured_free_bytes())
+        Ok(space.usage().and_then(StorageUsage::free_bytes))
     }
 
     /// Purges the messages but retains the stream, which an administrator may have created or configured.

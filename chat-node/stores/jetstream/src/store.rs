@@ -8,7 +8,7 @@ use chat_entry::{
     ids::{Incarnation, Index, ShardId},
 };
 use chat_log::{
-    log::{Durability, RejectReason},
+    log::{Durability, RejectReason, StorageUsage},
     progress::Progress,
     shared::{
         open::{OpenError, OpenedStore},
@@ -120,6 +120,10 @@ impl Store for JetStreamStore {
 
     fn replicas(&self) -> Option<u16> {
         self.connections.replicas()
+    }
+
+    fn storage_usage(&self) -> Option<StorageUsage> {
+        self.connections.space.usage()
     }
 
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {

@@ -79,6 +79,7 @@ pub(crate) async fn send(
         connections.cleanup.request();
     }
     spawn_cleanup_if_due(connections);
+    store.size.refresh_if_due(&connection, &connections.schema).await;
     let is_full = store.is_full.load(Ordering::Relaxed) && !has_space(connections).await?;
     store.is_full.store(is_full, Ordering::Relaxed);
     Ok(HeartbeatResponse { is_full, ..heartbeat })

@@ -43,6 +43,7 @@ mod reader;
 mod restore;
 mod rollback;
 mod schema;
+mod size;
 mod snapshots;
 mod store;
 mod tls;

@@ -14,7 +14,7 @@ use chat_entry::{
 };
 use chat_features::FeatureLevel;
 use chat_log::{
-    log::{Durability, RejectReason},
+    log::{Durability, RejectReason, StorageUsage},
     progress::Progress,
     shared::{
         leader_election::LeaderElection,
@@ -35,7 +35,9 @@ use crate::{
     notifications::notify_readers,
     obsolete::spawn_cleanup_if_due,
     reader::{PostgresReader, ReadCursor},
-    rollback, snapshots,
+    rollback,
+    size::TableSize,
+    snapshots,
 };
 
 pub struct PostgresStore {
@@ -46,6 +48,7 @@ pub struct PostgresStore {
     pub(crate) started_at: Instant,
     /// Whether the database has rejected an append for lack of space, and no space has been freed since.
     pub(crate) is_full: AtomicBool,
+    pub(crate) size: TableSize,
     /// The index and timestamp of each shard's last log entry, as last read from the database.
     ///
     /// A reader that starts at one of these entries checks that the database has not lost it.
@@ -69,6 +72,7 @@ impl PostgresStore {
             upgrade: FormatUpgrade::default(),
             started_at: Instant::now(),
             is_full: AtomicBool::new(false),
+            size: TableSize::default(),
             last_entries: Mutex::default(),
         };
         let connections = &store.connections;
@@ -129,6 +133,10 @@ impl Store for PostgresStore {
 
     fn durability_caveat(&self) -> Option<String> {
         self.connections.guarantee().1
+    }
+
+    fn storage_usage(&self) -> Option<StorageUsage> {
+        self.size.usage()
     }
 
     fn set_feature_level(&self, level: FeatureLevel) {

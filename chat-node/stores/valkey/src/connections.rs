@@ -306,7 +306,7 @@ impl Connections {
             state.address.clone_from(&address);
             state.cluster_nodes = nodes;
         }
-        self.memory.set_free_bytes(server.free_memory_bytes);
+        self.memory.set_usage(server.memory);
         self.record_settings(&address, server.settings);
         Ok(ServerConnection { connection, identity, epoch })
     }
@@ -358,7 +358,7 @@ impl Connections {
         let key = self.keys.log(ShardId::DIRECTORY);
         match server::inspect(&mut connection, &address, &key, &endpoint).await {
             Ok(server) => {
-                self.memory.set_free_bytes(server.free_memory_bytes);
+                self.memory.set_usage(server.memory);
                 self.record_settings(&address, server.settings);
             }
             Err(OpenError::Unusable(reason)) => tracing::warn!("{reason}"),

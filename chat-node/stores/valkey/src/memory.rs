@@ -2,6 +2,8 @@
 
 use std::sync::{Mutex, MutexGuard};
 
+use chat_log::log::StorageUsage;
+
 /// The server's allocator rounds the size of a value up by at most the size divided by this number.
 const ALLOCATOR_OVERHEAD_DIVISOR: u64 = 4;
 
@@ -10,9 +12,8 @@ pub(crate) struct MemoryTracker(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// The free memory that `INFO` last reported, minus the uploads since then. `None` if the server has no limit
-    /// or does not report it.
-    free_bytes: Option<u64>,
+    /// The usage that `INFO` last reported, plus the uploads since then. `None` if the server does not report it.
+    usage: Option<StorageUsage>,
     /// Whether the latest heartbeat or upload found the server at its limit. This does not depend on `INFO`.
     is_full: bool,
     is_limit_enforced: bool,
@@ -27,11 +28,16 @@ impl MemoryTracker {
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         let state = self.state();
         let allocated_bytes = bytes.saturating_add(bytes / ALLOCATOR_OVERHEAD_DIVISOR);
-        !state.is_full && state.free_bytes.is_none_or(|free| allocated_bytes <= free)
+        !state.is_full
+            && state.usage.and_then(StorageUsage::free_bytes).is_none_or(|free| allocated_bytes <= free)
     }
 
-    pub(crate) fn set_free_bytes(&self, free_bytes: Option<u64>) {
-        self.state().free_bytes = free_bytes;
+    pub(crate) fn usage(&self) -> Option<StorageUsage> {
+        self.state().usage
+    }
+
+    pub(crate) fn set_usage(&self, usage: Option<StorageUsage>) {
+        self.state().usage = usage;
     }
 
     pub(crate) fn set_full(&self, is_full: bool) {
@@ -39,8 +45,8 @@ impl MemoryTracker {
     }
 
     pub(crate) fn subtract_upload(&self, bytes: usize) {
-        if let Some(free) = &mut self.state().free_bytes {
-            *free = free.saturating_sub(bytes as u64);
+        if let Some(usage) = &mut self.state().usage {
+            usage.used_bytes = usage.used_bytes.saturating_add(bytes as u64);
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use chat_log::shared::{open::OpenError, store::StoreError};
+use chat_log::{
+    log::StorageUsage,
+    shared::{open::OpenError, store::StoreError},
+};
 use redis::RedisError;
 
 use crate::{
@@ -18,6 +21,11 @@ const MIN_REDIS_VERSION: (u32, u32) = (6, 2);
 /// Minimum Redis version that supports `WAITAOF`, which reports what the replicas have fsynced.
 const MIN_WAITAOF_VERSION: (u32, u32) = (7, 2);
 
+/// `maxmemory` is divided by this value to get the memory that is reserved for snapshots. A snapshot is uploaded
+/// before the entries that it covers are trimmed.
+const SNAPSHOT_RESERVE_DIVISOR: u64 = 8;
+const MAX_SNAPSHOT_RESERVE_BYTES: u64 = 64 << 20;
+
 /// The identity, role and durability settings that a server reports.
 pub(crate) struct ServerInfo {
     /// ID of the server process, or `None` if the server does not report it.
@@ -26,8 +34,8 @@ pub(crate) struct ServerInfo {
     pub(crate) replication_id: Arc<str>,
     pub(crate) is_replica: bool,
     pub(crate) settings: DurabilitySettings,
-    /// The memory left below `maxmemory`, or `None` if the server has no limit or does not report it.
-    pub(crate) free_memory_bytes: Option<u64>,
+    /// The used memory and `maxmemory`, or `None` if the server does not report its memory.
+    pub(crate) memory: Option<StorageUsage>,
 }
 
 /// The reply to the `INFO` command. Hosted services may omit some fields.
@@ -38,12 +46,17 @@ impl InfoReply {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
     }
 
-    fn free_memory_bytes(&self) -> Option<u64> {
+    fn memory(&self) -> Option<StorageUsage> {
         let number = |name| self.field(name)?.parse::<u64>().ok();
-        let limit = number("maxmemory").filter(|limit| *limit > 0)?;
         // The buffers for replicas and for the append-only file do not count against the limit.
         let exempt = number("mem_not_counted_for_evict").unwrap_or(0);
-        Some(limit.saturating_sub(number("used_memory")?.saturating_sub(exempt)))
+        let limit = number("maxmemory").filter(|limit| *limit > 0);
+        Some(StorageUsage {
+            used_bytes: number("used_memory")?.saturating_sub(exempt),
+            capacity_bytes: limit,
+            reserved_bytes: limit
+                .map_or(0, |limit| (limit / SNAPSHOT_RESERVE_DIVISOR).min(MAX_SNAPSHOT_RESERVE_BYTES)),
+        })
     }
 }
 
@@ -51,7 +64,7 @@ impl InfoReply {
 pub(crate) async fn read_free_memory(connection: &mut Connection) -> Result<Option<u64>, RedisError> {
     match redis::cmd("INFO").query_async(connection).await {
         Err(error) if is_unsupported_command(&error) => Ok(None),
-        info => Ok(InfoReply(info?).free_memory_bytes()),
+        info => Ok(InfoReply(info?).memory().and_then(StorageUsage::free_bytes)),
     }
 }
 
@@ -153,7 +166,7 @@ pub(crate) async fn inspect(
         replication_id: id("master_replid").unwrap_or_default().into(),
         is_replica: info.field("role") == Some("slave"),
         settings,
-        free_memory_bytes: info.free_memory_bytes(),
+        memory: info.memory(),
     })
 }
 

@@ -15,7 +15,7 @@ use chat_entry::{
 };
 use chat_features::{Feature, FeatureLevel};
 use chat_log::{
-    log::{Durability, RejectReason},
+    log::{Durability, RejectReason, StorageUsage},
     progress::Progress,
     shared::{
         leader_election::LeaderElection,
@@ -180,6 +180,10 @@ impl Store for ValkeyStore {
 
     fn volatility_caveat(&self) -> Option<String> {
         self.connections.volatility_caveat()
+    }
+
+    fn storage_usage(&self) -> Option<StorageUsage> {
+        self.connections.memory.usage()
     }
 
     fn set_feature_level(&self, level: FeatureLevel) {

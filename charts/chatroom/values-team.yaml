@@ -1,4 +1,4 @@
-# The recommended room for a team: three nodes, accounts, channels that last, a year of history, file uploads,
+# The recommended room for a team: three nodes, accounts, channels that last, file uploads,
 # push notifications, nightly backups with a log archive, and a webhook for alerts. Run it on a different cluster than
 # the one whose alerts it receives.
 #
@@ -31,7 +31,7 @@ mode:
     tolerate: {nodeFailures: 1}   # three nodes, any one may fail
     replaceAfter: 5m              # longer than a new Kubernetes node takes to start
     storage:
-      size: 10Gi                  # twice history.maxBytes, plus space for the log
+      size: 10Gi                  # the room warns long before its messages fill this
       retain: Retain              # the volumes outlive a deleted ChatRoom
 node:
   maxConnectionsPerAddress: 512   # an office shares one address; also raises its quota of new channels
@@ -54,10 +54,6 @@ chat:
     operators: [ann]
   hooks:                          # each token is in the Secret team-hooks, under the hook's name
     - {name: alertmanager, channel: "#alerts"}
-  history:                        # the first limit that is reached applies
-    maxAge: 365d
-    maxMessages: 1000000          # per channel: 2,700 messages a day for a year
-    maxBytes: 4Gi                 # 1Gi for each of the 4 shards: a million messages of 1 KB
 files:                            # backups do not contain the files: see docs/chat/files.md
   # Links to files start with this URL. Set it to the room's public address when you expose the room.
   publicUrl: http://localhost:8080

@@ -127,7 +127,7 @@ groups:
             --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
 
       - alert: ChatRoomHistoryLimited
-        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="HistoryLimited"})
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="HistoryLimited", reason!="CountLimitReached"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -138,13 +138,15 @@ groups:
             chatroom {{ $labels.chatroom }}`.
 
       - alert: ChatRoomHistoryFlooded
-        expr: max by (namespace, chatroom) (increase(chat_history_trimmed_messages_total{limit="maxSharePercent"}[15m])) > 0
+        expr: >-
+          max by (namespace, chatroom) (increase(chat_history_trimmed_messages_total{limit="maxSharePercent"}[15m])) > 0
+          or max by (namespace, chatroom) (increase(chat_history_slowed_messages_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: An account or address floods the history of room {{ $labels.chatroom }}
           description: >-
-            An account or address has written more than its share of the history of {{ $labels.namespace }}/{{ $labels.chatroom }},
-            and the history limits are removing its messages. Search the logs of the nodes for `share of history` to find it.
+            An account, hook or address has written more than its share of the history of {{ $labels.namespace }}/{{ $labels.chatroom }},
+            so the room slows it down or removes its messages. Search the logs of the nodes for `share of history` to find it.
             Ban it, or raise spec.chat.history.maxSharePercent if the traffic is legitimate.
 
       - alert: ChatRoomHistoryTrimmed
@@ -154,7 +156,7 @@ groups:
           summary: Room {{ $labels.chatroom }} removes messages before they expire
           description: >-
             A conversation in {{ $labels.namespace }}/{{ $labels.chatroom }} has reached spec.chat.history.maxMessages, so each new
-            message removes its oldest one. Raise that limit to retain messages for the whole of maxAge.
+            message removes its oldest one. Raise or remove that limit to keep more.
 
       - alert: ChatRoomHistoryDamaged
         expr: max by (namespace, chatroom) (chat_history_damaged_chunks) > 0

@@ -228,10 +228,15 @@ tests:
         values: 900x60
       - series: chat_history_trimmed_messages_total{namespace="team", chatroom="forum", pod="a", limit="maxMessages"}
         values: 0+1x60
+      - series: chatroom_operator_room_condition{namespace="team", chatroom="forum", type="HistoryLimited", reason="CountLimitReached"}
+        values: 1x60
+      - series: chat_history_slowed_messages_total{namespace="team", chatroom="harbor", pod="a"}
+        values: 0+1x60
     promql_expr_test:
       - expr: count by (alertname, chatroom) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
+          - {labels: '{alertname="ChatRoomHistoryFlooded", chatroom="harbor"}', value: 1}
           - {labels: '{alertname="ChatRoomDeletionPending", chatroom="forum"}', value: 1}
           - {labels: '{alertname="ChatRoomDeletionPending", chatroom="attic"}', value: 1}
           - {labels: '{alertname="ChatRoomVolumeDeleted", chatroom="attic"}', value: 1}

@@ -3,9 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "schema")]
-use crate::setting_ranges as ranges;
-use crate::{duration::Span, sign_in_rules::SignInRule};
+use crate::{duration::Span, history_size, setting_ranges as ranges, sign_in_rules::SignInRule};
 
 /// A permanent channel, which exists even when it has no members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,32 +84,37 @@ pub struct DeclaredChannel {
     pub flood: Option<String>,
 }
 
-/// Retention limits for the message history.
+/// Retention limits for the message history. Without them, messages are kept forever.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 // The operator keeps the duration as a string, so that an invalid value is reported instead of making the
 // whole ChatRoom fail to deserialize.
-#[serde(default, rename_all = "camelCase", bound(deserialize = "Duration: Deserialize<'de> + From<Span>"))]
-#[cfg_attr(feature = "schema", schemars(bound = "Duration: schemars::JsonSchema + Serialize + From<Span>"))]
+#[serde(default, rename_all = "camelCase", bound(deserialize = "Duration: Deserialize<'de>"))]
+#[cfg_attr(feature = "schema", schemars(bound = "Duration: schemars::JsonSchema + Serialize"))]
 pub struct HistorySettings<Duration = Span> {
-    /// Maximum age of messages in the history, such as 7d. Older messages are deleted.
-    pub max_age: Duration,
+    /// Maximum age of messages in the history, such as 90d. Older messages are deleted. There is no limit by default, or with
+    /// the highest value, 3650d.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_age: Option<Duration>,
 
-    /// Maximum number of messages kept for each channel and for each direct conversation.
+    /// Maximum number of messages kept for each channel and for each direct conversation. There is no limit by default, or
+    /// with the highest value.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = ranges::HISTORY_MESSAGES.min, max = ranges::HISTORY_MESSAGES.max)))]
-    pub max_messages: u32,
+    pub max_messages: Option<u32>,
 
     /// Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
     /// shard is full, it first deletes messages that were sent in excess of `maxSharePercent`, and then the
-    /// oldest messages of its largest conversations. Defaults to 64Mi per shard.
-    // Omitted when unset, because nodes of earlier versions reject the key.
+    /// oldest messages of its largest conversations. There is no limit by default, or with the highest value, 1024Ti.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(pattern(crate::history_size::PATTERN)))]
     pub max_bytes: Option<String>,
 
-    /// Percentage of `maxMessages` and `maxBytes` that one account or one address may write per hour. Further
-    /// messages are delivered and stored too, but do not displace other users' messages, and are the first to be
-    /// deleted when the history is full. 100 turns this protection off. Defaults to 5. Requires feature level 6.
+    /// Share of the history that one writer may fill, in percent. Defaults to 5, and 100 turns this protection off.
+    ///
+    /// Of `maxMessages` and `maxBytes`, an account or address may write this share per hour. Its further messages are the first
+    /// to be deleted. Without `maxBytes`, a writer may also fill this share of the storage per week. Beyond it, accounts and hooks
+    /// are slowed down, and only the latest messages of guests are kept.
     // Omitted when unset, because nodes of earlier versions reject the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = ranges::HISTORY_SHARE.min, max = ranges::HISTORY_SHARE.max)))]
@@ -174,13 +177,38 @@ const MAX_TEXT_LENGTH_IN_CRD: u16 = 400;
 /// The value of `registeredChannelsPerAccount` if it is not set.
 pub const DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 50;
 
-impl<Duration: From<Span>> Default for HistorySettings<Duration> {
+impl<Duration> Default for HistorySettings<Duration> {
     fn default() -> Self {
+        Self { max_age: None, max_messages: None, max_bytes: None, max_share_percent: None }
+    }
+}
+
+impl HistorySettings {
+    pub fn max_age(&self) -> Span {
+        self.max_age.unwrap_or(ranges::HISTORY_AGE.max)
+    }
+
+    pub fn max_messages(&self) -> u32 {
+        self.max_messages.unwrap_or(ranges::HISTORY_MESSAGES.max)
+    }
+
+    /// Returns `maxBytes` in bytes. An invalid value, which validation rejects, counts as no limit.
+    pub fn max_bytes(&self) -> u64 {
+        let bytes = self.max_bytes.as_deref().and_then(|text| history_size::parse(text).ok());
+        bytes.unwrap_or(history_size::UNLIMITED_BYTES)
+    }
+
+    /// Returns the same settings with "no limit" spelled as the highest value of each limit. Release 0.7.0 gives a missing
+    /// limit a low default.
+    #[must_use]
+    pub fn with_explicit_limits(self) -> Self {
         Self {
-            max_age: Span::from_secs(7 * 86_400).into(),
-            max_messages: 10_000,
-            max_bytes: None,
-            max_share_percent: None,
+            max_age: Some(self.max_age()),
+            max_messages: Some(self.max_messages()),
+            max_bytes: self
+                .max_bytes
+                .or_else(|| Some(history_size::format_quantity(history_size::UNLIMITED_BYTES))),
+            ..self
         }
     }
 }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 pub const MIB: u64 = 1 << 20;
 
-/// Default history size limit per channel shard, used if the room does not set `maxBytes`.
-pub const DEFAULT_BYTES_PER_SHARD: u64 = 64 * MIB;
+/// The highest size limit, which means no limit.
+pub const UNLIMITED_BYTES: u64 = 1 << 50;
 
 /// Regular expression that matches the sizes accepted by [`parse`], for use in JSON schemas.
 pub const PATTERN: &str = r"^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$";
@@ -36,7 +36,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     match u64::try_from(u128::from(thousandths) * base.pow(power) / 1000) {
         // Most likely the unit is missing.
         Ok(..1_000_000) => Err(format!("{text} is too small: write at least 1Mi")),
-        Ok(bytes) if bytes <= 1 << 50 => Ok(bytes),
+        Ok(bytes) if bytes <= UNLIMITED_BYTES => Ok(bytes),
         _ => Err(format!("{text} is too large: write at most 1024Ti")),
     }
 }
@@ -44,6 +44,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
 /// Formats a size as a Kubernetes quantity, rounded up to whole mebibytes.
 pub fn format_quantity(bytes: u64) -> String {
     match bytes.div_ceil(MIB) {
+        mib if mib > 0 && mib.is_multiple_of(1024 * 1024) => format!("{}Ti", mib / (1024 * 1024)),
         mib if mib > 0 && mib.is_multiple_of(1024) => format!("{}Gi", mib / 1024),
         mib => format!("{mib}Mi"),
     }
@@ -68,6 +69,9 @@ pub struct HistorySize {
     /// Number of shards that have reached their share of the size limit. In these shards, new messages evict
     /// old ones even if the age and count limits have not been reached.
     pub full_shards: u16,
+    /// The value of `maxMessages`, if that limit has removed a message within the last day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached_max_messages: Option<u32>,
 }
 
 impl HistorySize {
@@ -109,7 +113,9 @@ mod tests {
     #[test]
     fn sizes_are_shown_with_two_digits() {
         let shown = |bytes| {
-            format_quantity(HistorySize { bytes, max_bytes: 2048 * MIB, full_shards: 0 }.rounded().bytes)
+            format_quantity(
+                HistorySize { bytes, max_bytes: 2048 * MIB, ..HistorySize::default() }.rounded().bytes,
+            )
         };
         assert_eq!(
             [0, 1, 99 * MIB, 101 * MIB, 2047 * MIB].map(shown),

@@ -41,6 +41,8 @@ pub const HISTORY_FULL_SHARDS: &str = "chat_history_full_shards";
 /// Counter of the messages that a limit removed from the history, labeled by `limit` (`maxMessages`, `maxBytes`
 /// or `maxSharePercent`).
 pub const HISTORY_TRIMMED_MESSAGES: &str = "chat_history_trimmed_messages";
+/// Counter of the messages whose account or hook was slowed down, because it had written its share of the storage's capacity.
+pub const HISTORY_SLOWED_MESSAGES: &str = "chat_history_slowed_messages";
 /// Gauge of the size of the compressed history segments on disk or in the store, in bytes.
 pub const HISTORY_STORED_BYTES: &str = "chat_history_stored_bytes";
 /// Gauge of the number of history chunks that the node cannot read.

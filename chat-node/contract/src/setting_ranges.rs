@@ -81,7 +81,7 @@ settings!(NUMBERS: u64, |config| {
     KEY_LENGTH: u16 = (1, 100), "chat.limits.keyLength" => [config.chat.limits.key_length];
     LIST_ENTRIES: u16 = (1, 10_000), "chat.limits.listEntries" => [config.chat.limits.list_entries];
 
-    HISTORY_MESSAGES: u32 = (0, 10_000_000), "chat.history.maxMessages" => [config.chat.history.max_messages];
+    HISTORY_MESSAGES: u32 = (0, 10_000_000), "chat.history.maxMessages" => config.chat.history.max_messages;
     HISTORY_SHARE: u8 = (1, 100), "chat.history.maxSharePercent" => config.chat.history.max_share_percent;
 
     HOOK_RATE: u16 = (1, 6_000), "hooks[].messagesPerMinute" =>
@@ -97,7 +97,7 @@ settings!(DURATIONS: Span, |config| {
     REGISTRATION_TIMEOUT: Span = (SECOND, hours(1)), "limits.registration" => [config.limits.registration];
     PING_AFTER: Span = (SECOND, hours(24)), "limits.pingAfter" => [config.limits.ping_after];
     PONG_WITHIN: Span = (SECOND, hours(24)), "limits.pongWithin" => [config.limits.pong_within];
-    HISTORY_AGE: Span = (SECOND, LONGEST), "chat.history.maxAge" => [config.chat.history.max_age];
+    HISTORY_AGE: Span = (SECOND, LONGEST), "chat.history.maxAge" => config.chat.history.max_age;
     /// Deleting an unused file can take two intervals, and the documentation promises deletion within a day.
     CLEANUP_INTERVAL: Span = (SECOND, hours(11)), "files.cleanupInterval" =>
         config.files.as_ref().map(|files| files.cleanup_interval);

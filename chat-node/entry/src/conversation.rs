@@ -35,19 +35,27 @@ pub enum Lane {
     Main,
     /// Reactions, the notices of redactions, and topic changes.
     Reactions,
-    /// The messages that exceeded the [share](crate::history_share::HistoryShare) of their account or
-    /// address.
+    /// The messages that exceeded their account's or address's [share](crate::history_share::HistoryShare) of a
+    /// history limit.
     Burst,
+    /// The messages of guests that exceeded their address's share of the storage's capacity. Only these messages are
+    /// removed without a history limit. Requires `Feature::CapacityShares`.
+    Flood,
 }
 
 impl Lane {
-    pub const ALL: [Self; 3] = [Self::Main, Self::Reactions, Self::Burst];
+    pub const ALL: [Self; 4] = [Self::Main, Self::Reactions, Self::Burst, Self::Flood];
     /// Size of the range of sequence numbers that each lane has. A message's number thus identifies its lane.
     const NUMBERS_PER_LANE: u64 = 1 << 48;
 
     /// Returns the sequence number of the first message in this lane of a conversation.
     pub fn first_number(self) -> u64 {
         self as u64 * Self::NUMBERS_PER_LANE + 1
+    }
+
+    /// Returns whether the lane's messages exceeded a share of either kind.
+    pub fn is_burst(self) -> bool {
+        matches!(self, Self::Burst | Self::Flood)
     }
 
     /// Returns the lane of the message with the given sequence number.

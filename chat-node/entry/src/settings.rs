@@ -3,6 +3,14 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The value of [`Settings::history_max_age_ms`] that means no limit, with `Feature::UnlimitedHistory`.
+pub const UNLIMITED_AGE_MS: u64 = 3_650 * 86_400_000;
+/// The value of [`Settings::history_max_messages`] that means no limit, with `Feature::UnlimitedHistory`.
+pub const UNLIMITED_MESSAGES: u32 = 10_000_000;
+/// The lowest value of [`ResourceBounds::history_bytes_per_shard`] that counts as no limit. It is the highest size limit,
+/// divided by the highest number of shards.
+pub const MIN_UNLIMITED_SHARD_BYTES: u64 = (1 << 50) / 256;
+
 /// Chat settings, which are the same in every shard. They are replaced only by settings with a higher
 /// revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -220,6 +220,11 @@ features! {
     /// A node with [outdated settings or account files](../chat/permissions.md#while-the-nodes-files-differ) follows the
     /// newest ones.
     ReplicatedAccess = 9,
+    /// History [without a limit](../data/history.md) of age or count. Lower levels stop at ten years, and at ten million
+    /// messages in a conversation.
+    UnlimitedHistory = 9,
+    /// A flood [cannot fill the storage](limits.md#floods-without-a-size-limit) of a room without `maxBytes`.
+    CapacityShares = 9,
 }
 
 #[cfg(test)]

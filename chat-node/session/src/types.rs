@@ -85,6 +85,8 @@ impl StrictTransport {
 pub struct Counters {
     /// Number of messages from this worker's clients that were committed to the log.
     pub committed_messages: u64,
+    /// Number of committed messages whose account or hook is being slowed down, because it floods the room.
+    pub slowed_messages: u64,
     /// Number of message lines queued for recipients.
     pub deliveries: u64,
     pub closed_flood: u64,

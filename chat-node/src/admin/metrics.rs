@@ -7,8 +7,8 @@ use contract::metrics::{
     ACKNOWLEDGE_SECONDS, ARCHIVE_LAG_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS,
     CONNECTIONS_CLOSED, DELIVERIES, EARLY_DISCONNECTS, FILE_BYTES, FILE_REQUESTS, FILE_STORAGE_UP, FILES,
     FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS, HISTORY_MAX_BYTES,
-    HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES, LOG_BYTES,
-    LOOP_ITERATION_SECONDS, MESSAGES, PUSH_NOTIFICATIONS, PUSH_RETRIES, PUSH_SKIPPED_EVENTS,
+    HISTORY_SLOWED_MESSAGES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES,
+    LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES, PUSH_NOTIFICATIONS, PUSH_RETRIES, PUSH_SKIPPED_EVENTS,
     QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
@@ -118,6 +118,15 @@ impl NodeCollector {
             encoder,
             (MESSAGES, "Messages acknowledged to their senders", MetricType::Counter),
             &ConstCounter::new(counters.committed_messages),
+        )?;
+        encode_single(
+            encoder,
+            (
+                HISTORY_SLOWED_MESSAGES,
+                "Messages of accounts and hooks that were slowed down",
+                MetricType::Counter,
+            ),
+            &ConstCounter::new(counters.slowed_messages),
         )?;
         encode_single(
             encoder,

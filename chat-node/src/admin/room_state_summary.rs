@@ -64,6 +64,8 @@ impl StateSummary {
                 bytes: channels.iter().map(ChannelShard::history_bytes).sum(),
                 max_bytes: channels.iter().map(|shard| shard.history_limits().max_bytes).sum(),
                 full_shards: channels.iter().map(|shard| u16::from(shard.is_history_full())).sum(),
+                reached_max_messages: (channels.iter().find(|shard| shard.has_reached_count_limit()))
+                    .map(|shard| shard.history_limits().max_messages),
             },
             trimmed_messages: channels.iter().map(ChannelShard::trimmed_messages).sum(),
             data_id: directory.data_id(),

@@ -6,10 +6,7 @@ use chat_state::{
     history_share::HistoryShare,
     settings::{DeclaredChannel, Limits, ResourceBounds, Settings},
 };
-use contract::{
-    config::{ChatSettings, HistorySettings, NodeConfig, RaftLog},
-    history_size,
-};
+use contract::config::{ChatSettings, NodeConfig, RaftLog};
 
 pub(crate) fn revision(config: &NodeConfig) -> SettingsRevision {
     if config.revision.is_some() { SettingsRevision::Explicit } else { SettingsRevision::Automatic }
@@ -44,7 +41,6 @@ pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
         deletion_grace_period: _,
         delete_now: _,
     } = &config.chat;
-    let HistorySettings { max_age, max_messages, max_bytes, max_share_percent: _ } = history;
     let contract::config::ChatLimits {
         nick_length,
         channels_per_user,
@@ -56,9 +52,7 @@ pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
         key_length,
         list_entries,
     } = limits.clone();
-    let max_bytes = max_bytes.as_deref().and_then(|text| history_size::parse(text).ok());
-    let history_bytes_per_shard = max_bytes
-        .map_or(history_size::DEFAULT_BYTES_PER_SHARD, |bytes| bytes / u64::from(config.log.shards()));
+    let history_bytes_per_shard = history.max_bytes() / u64::from(config.log.shards());
     Settings {
         revision: config.revision.unwrap_or(0),
         motd: motd.clone(),
@@ -66,8 +60,8 @@ pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
             .iter()
             .map(|channel| DeclaredChannel { name: channel.name.clone(), topic: channel.topic.clone() })
             .collect(),
-        history_max_age_ms: max_age.as_millis(),
-        history_max_messages: *max_messages,
+        history_max_age_ms: history.max_age().as_millis(),
+        history_max_messages: history.max_messages(),
         resume_window_ms: config.resume_window.as_millis(),
         limits: Limits {
             nick_length,
@@ -85,6 +79,10 @@ pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
 
 #[cfg(test)]
 mod tests {
+    use chat_features::FeatureLevel;
+    use chat_state::deletions::HistoryLimits;
+    use contract::{config::HistorySettings, duration::Span, setting_ranges};
+
     use super::*;
 
     /// Checks that the default configuration maps to the state machine's initial settings.
@@ -93,11 +91,28 @@ mod tests {
     /// explicitly in this test.
     #[test]
     fn former_config_defaults_are_the_initial_settings() {
-        let config = NodeConfig {
-            chat: ChatSettings { motd: String::new(), ..ChatSettings::default() },
-            ..NodeConfig::default()
+        let mut config = NodeConfig::default();
+        config.chat.motd = String::new();
+        config.chat.history = HistorySettings {
+            max_age: Some(Span::from_secs(7 * 86_400)),
+            max_messages: Some(10_000),
+            max_bytes: Some(format!("{}Mi", 64 * config.log.shards())),
+            max_share_percent: None,
         };
         assert_eq!(room_settings(&config), Settings::default());
         assert_eq!(deletion_rules(&config), DeletionRules::default());
+    }
+
+    #[test]
+    fn default_history_has_no_limit_with_any_number_of_shards() {
+        let mut config = NodeConfig::default();
+        let settings = room_settings(&config);
+        let limits = HistoryLimits::from_settings(&settings, FeatureLevel::SUPPORTED);
+        assert_eq!((limits.max_age_ms, limits.max_messages), (u64::MAX, u32::MAX));
+        let max_bytes = config.chat.history.max_bytes() / u64::from(setting_ranges::SHARDS.max);
+        assert!(!HistoryLimits { max_bytes, ..limits }.has_size_limit());
+
+        config.chat.history = config.chat.history.with_explicit_limits();
+        assert_eq!(room_settings(&config), settings);
     }
 }

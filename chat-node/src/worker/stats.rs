@@ -149,6 +149,7 @@ impl Totals {
     pub(crate) fn add(&mut self, other: &Self) {
         let Counters {
             committed_messages,
+            slowed_messages,
             deliveries,
             closed_flood,
             closed_send_queue,
@@ -161,6 +162,7 @@ impl Totals {
             left_before_session,
         } = other.counters;
         self.counters.committed_messages += committed_messages;
+        self.counters.slowed_messages += slowed_messages;
         self.counters.deliveries += deliveries;
         self.counters.closed_flood += closed_flood;
         self.counters.closed_send_queue += closed_send_queue;

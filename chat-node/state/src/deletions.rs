@@ -7,10 +7,15 @@
 //! [`CommonCommand::Delete`](crate::command::CommonCommand::Delete).
 
 pub use chat_entry::deletions::{Deletion, DeletionTarget, GracePeriod, INITIAL_GRACE_PERIOD_MS};
-use chat_features::Feature;
+use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
-use crate::{common::CommonState, event::EventKind, outcome::Refusal, settings::Settings};
+use crate::{
+    common::CommonState,
+    event::EventKind,
+    outcome::Refusal,
+    settings::{MIN_UNLIMITED_SHARD_BYTES, Settings, UNLIMITED_AGE_MS, UNLIMITED_MESSAGES},
+};
 
 /// The grace period of a pending deletion, as start and end times in Unix milliseconds.
 ///
@@ -46,12 +51,34 @@ pub struct HistoryLimits {
 }
 
 impl HistoryLimits {
-    pub fn from_settings(settings: &Settings) -> Self {
-        Self {
+    /// Returns the limits that `settings` set in a log at `level`.
+    pub fn from_settings(settings: &Settings, level: FeatureLevel) -> Self {
+        let mut limits = Self {
             max_age_ms: settings.history_max_age_ms,
             max_messages: settings.history_max_messages,
             max_bytes: settings.bounds.history_bytes_per_shard,
+        };
+        if level.supports(Feature::UnlimitedHistory) {
+            if !limits.has_age_limit() {
+                limits.max_age_ms = u64::MAX;
+            }
+            if !limits.has_count_limit() {
+                limits.max_messages = u32::MAX;
+            }
         }
+        limits
+    }
+
+    pub fn has_age_limit(self) -> bool {
+        self.max_age_ms < UNLIMITED_AGE_MS
+    }
+
+    pub fn has_count_limit(self) -> bool {
+        self.max_messages < UNLIMITED_MESSAGES
+    }
+
+    pub fn has_size_limit(self) -> bool {
+        self.max_bytes < MIN_UNLIMITED_SHARD_BYTES
     }
 
     /// Returns the field-wise maximum of `self` and `other`.
@@ -137,15 +164,15 @@ impl CommonState {
 
     /// Returns the effective history limits. Recently lowered limits only take effect after the grace period.
     pub(crate) fn history_limits(&self) -> HistoryLimits {
-        let wanted = HistoryLimits::from_settings(&self.settings);
+        let wanted = HistoryLimits::from_settings(&self.settings, self.level);
         self.grace.held.map_or(wanted, |held| held.limits.max_per_field(wanted))
     }
 
     /// If the `next` settings lower any history limit, keeps the current limits in effect for a grace period.
     /// Lowering a limit again restarts the period.
     pub(crate) fn defer_lower_history_limits(&mut self, next: &Settings) {
-        let wanted = HistoryLimits::from_settings(next);
-        if !wanted.is_at_least(HistoryLimits::from_settings(&self.settings))
+        let wanted = HistoryLimits::from_settings(next, self.level);
+        if !wanted.is_at_least(HistoryLimits::from_settings(&self.settings, self.level))
             && let Some(deadline) = self.new_deadline()
         {
             let earlier_due_ms = self.grace.held.map_or(0, |held| held.deadline.due_ms);

@@ -18,7 +18,7 @@ use chat_state::{
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
-    history_share::HistoryShare,
+    history_share::{HistoryShare, ShardCapacity},
     ids::{
         AccountNumber, ChannelId, Generation, Incarnation, Index, Lineage, MemberId, PersonId, Position,
         SessionId, ShardId, UserId,
@@ -121,6 +121,7 @@ fn common_commands() -> Vec<CommonCommand> {
         CommonCommand::ForceSnapshot,
         CommonCommand::SetReplayBudget(ReplayBudget(5)),
         CommonCommand::SetHistoryShare(HistoryShare(6)),
+        CommonCommand::SetShardCapacity(ShardCapacity(7)),
     ]
 }
 

@@ -21,6 +21,19 @@ const DURATION_UNITS = [
   { name: 'minute', seconds: 60 },
 ];
 
+/** The values with which CHANNELINFO says that history has no limit of age or count. */
+const UNLIMITED_AGE_SECONDS = 3650 * 86_400;
+const UNLIMITED_MESSAGES = 10_000_000;
+
+/**
+ * Parses a history limit. Returns `Infinity` if there is no limit.
+ * @param {string | undefined} text
+ * @param {number} unlimited The value that means no limit.
+ */
+function parseLimit(text, unlimited) {
+  return Number(text) >= unlimited ? Infinity : Number(text);
+}
+
 /**
  * Applies a CHANNELINFO line. Warns the user if the channel has replaced an earlier one of the same name.
  * @param {State} state
@@ -30,7 +43,12 @@ const DURATION_UNITS = [
 export function reduceChannelInfo(state, { params: [name = '', lifetime, maxAge, maxMessages, created = ''], time }) {
   const key = keyOf(name);
   const previous = state.buffers.get(key)?.info;
-  const info = { lifetime, maxAgeSeconds: Number(maxAge), maxMessages: Number(maxMessages), created };
+  const info = {
+    lifetime,
+    maxAgeSeconds: parseLimit(maxAge, UNLIMITED_AGE_SECONDS),
+    maxMessages: parseLimit(maxMessages, UNLIMITED_MESSAGES),
+    created,
+  };
   const next = withBuffer(state, key, (/** @type {Buffer} */ buffer) => ({ ...buffer, info, incomingAbsent: [] }));
   if (!previous || previous.created === created) return next;
   // `PrivacyGuard` and `PrivacyBanner` explain what has happened to a private channel.
@@ -103,8 +121,9 @@ export function isBroadcastRestricted({ buffers, active, nick }) {
 /** @param {ChannelInfo} info */
 export function describeRetention({ maxAgeSeconds, maxMessages }) {
   if (maxMessages === 0) return 'This server does not keep messages.';
-  const count = maxMessages.toLocaleString('en');
-  return `Messages are kept for ${formatDuration(maxAgeSeconds)}, up to the latest ${count} in each conversation.`;
+  const age = maxAgeSeconds === Infinity ? 'without a time limit' : `for ${formatDuration(maxAgeSeconds)}`;
+  if (maxMessages === Infinity) return `Messages are kept ${age}.`;
+  return `Messages are kept ${age}, up to the latest ${maxMessages.toLocaleString('en')} in each conversation.`;
 }
 
 /**

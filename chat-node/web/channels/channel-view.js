@@ -159,5 +159,6 @@ function describeAccess({ isInviteOnly, isSecret }) {
 /** @param {ChannelInfo} info */
 function summarizeRetention({ lifetime, maxAgeSeconds, maxMessages }) {
   if (maxMessages === 0) return 'No history';
+  if (maxAgeSeconds === Infinity) return lifetime === 'temporary' ? 'History ends with the channel' : 'History does not expire';
   return `${lifetime === 'temporary' ? 'Up to ' : ''}${formatDuration(maxAgeSeconds)} of history`;
 }

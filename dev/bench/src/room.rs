@@ -139,10 +139,8 @@ impl Room {
 
     fn new(program: &Path, store: Option<StoreKind>, nodes: usize, shards: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("chat-room-").tempdir()?;
-        let mut chat = contract::config::ChatSettings::default();
-        chat.history.max_messages = 1_000_000;
         let mut room = Self {
-            chat,
+            chat: contract::config::ChatSettings::default(),
             nodes: Vec::new(),
             directory,
             program: program.to_owned(),

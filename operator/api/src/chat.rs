@@ -66,7 +66,7 @@ pub struct Chat {
     /// change applies to new connections.
     pub hide_addresses: bool,
 
-    /// Retention limits for message history.
+    /// Retention limits for message history. Without them, messages are kept forever.
     pub history: HistorySettings<DurationText>,
 
     /// Grace period before data is deleted as a result of a configuration change. Defaults to 7d.

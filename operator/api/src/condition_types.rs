@@ -183,6 +183,8 @@ pub const HISTORY_MISSING: &str = "HistoryMissing";
 pub const HISTORY_STAYS_SPLIT: &str = "HistoryStaysSplit";
 /// Reason for the `HistoryLimited` condition when a shard has used up its share of the history size limit.
 pub const SIZE_LIMIT_REACHED: &str = "SizeLimitReached";
+/// Reason for the `HistoryLimited` condition when `maxMessages` has deleted a message within the last day.
+pub const COUNT_LIMIT_REACHED: &str = "CountLimitReached";
 /// Reason for the `HistoryLimited` condition when the history size limit exceeds the room's storage capacity.
 pub const LIMIT_DOES_NOT_FIT: &str = "LimitDoesNotFit";
 pub const DAMAGED_CHUNKS: &str = "DamagedChunks";

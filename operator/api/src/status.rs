@@ -166,7 +166,7 @@ pub struct ChatRoomStatus {
 pub struct History {
     /// Total size of the history, rounded up, such as 120Mi.
     pub size: String,
-    /// Size limit currently in effect.
+    /// Size limit currently in effect. 1024Ti means no limit.
     pub max_size: String,
     /// Message history stored on each node. Present only if `spec.mode.stateful.splitHistory` is enabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -61,12 +61,6 @@ fn room(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Returns history limits that retain messages for one year. With 4 shards, a channel can hold about 800,000
-/// short messages.
-fn one_year_history() -> Value {
-    json!({"maxAge": "365d", "maxMessages": 1_000_000, "maxBytes": "1Gi"})
-}
-
 fn lounge() -> Value {
     // `replicas` is omitted, so that reapplying the manifest does not undo `kubectl scale`.
     let spec = json!({
@@ -82,7 +76,7 @@ fn lounge() -> Value {
 fn backed_up() -> Value {
     let spec = json!({
         "mode": {"stateful": {"storage": {"size": "2Gi"}}},
-        "chat": {"channels": [{"name": "#archive"}], "history": one_year_history()},
+        "chat": {"channels": [{"name": "#archive"}]},
         "backup": {
             "schedule": "0 3 * * *",
             "keep": 14,
@@ -100,7 +94,6 @@ fn stateful() -> Value {
         "chat": {
             "motd": "Welcome to the forum.",
             "channels": [{"name": "#forum", "topic": "A majority remembers."}],
-            "history": one_year_history(),
         },
     });
     room("forum", &spec)
@@ -153,7 +146,7 @@ fn postgres() -> Value {
             "urlFrom": {"secretKeyRef": {"name": "forum-db-app", "key": "uri"}},
             "caFrom": {"secretKeyRef": {"name": "forum-db-ca", "key": "ca.crt"}},
         }}}},
-        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}], "history": one_year_history()},
+        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}]},
     });
     room("forum", &spec)
 }
@@ -165,7 +158,7 @@ fn jetstream() -> Value {
             "urlFrom": {"secretKeyRef": {"name": "harbor-nats", "key": "url"}},
             "replicas": 3,
         }}}},
-        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}], "history": one_year_history()},
+        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}]},
     });
     room("harbor", &spec)
 }

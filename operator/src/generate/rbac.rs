@@ -9,7 +9,8 @@ use k8s_openapi::{
 /// Returns the RBAC rules that the operator needs in every namespace with rooms.
 pub(super) fn room_rules() -> Vec<PolicyRule> {
     vec![
-        rule("chatroom.dev", &["chatrooms"], &["list", "watch"]),
+        // `patch` adds defaults to a room whose feature level is held, so that a rollback keeps them.
+        rule("chatroom.dev", &["chatrooms"], &["list", "watch", "patch"]),
         rule("chatroom.dev", &["chatrooms/status"], &["patch"]),
         rule("chatroom.dev", &["chatrooms/scale"], &["update"]),
         // Server-side apply needs `create` and `patch`. `get` detects name conflicts with objects that the

@@ -15,6 +15,7 @@ pub mod observe;
 pub mod plan;
 pub mod report;
 mod requeue;
+mod rollback_defaults;
 pub mod scaling_decisions;
 pub mod upgrade_queue;
 pub mod validate;
@@ -163,6 +164,11 @@ async fn skip_room(room: &StoredRoom, other: &OtherOperator, context: &Context) 
 async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Action, Error> {
     let Context { client, caches, defaults, metrics, skipped_rooms, .. } = context;
     skipped_rooms.remove(&room_key(chat_room));
+    let defaults_failure = match rollback_defaults::write(client, &metrics.writes, chat_room, defaults).await
+    {
+        Ok(true) => return Ok(Action::await_change()),
+        result => result.err(),
+    };
     let mut observed = match observe(client, caches, chat_room).await {
         Ok(observed) => observed,
         Err(error) => return handle_observe_error(chat_room, error, context).await,
@@ -192,7 +198,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
             apply(client, caches, &metrics.writes, chat_room, room, &observed, plan).await
         }
     };
-    let failure = failure.or(removal.err());
+    let failure = failure.or(removal.err()).or(defaults_failure);
     events::publish(client, chat_room, room_events::for_outcome(&outcome)).await;
     if observed.nodes.values().any(|view| *view == NodeView::Connecting) {
         // The operator or a pod has just started. A room status written without that chat node's report would

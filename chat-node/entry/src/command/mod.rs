@@ -43,7 +43,7 @@ pub use self::{
 use crate::{
     access::{AccessPolicy, FileTime, PolicyVersion},
     deletions::{Deletion, GracePeriod},
-    history_share::HistoryShare,
+    history_share::{HistoryShare, ShardCapacity},
     ids::{AccountNumber, Generation, Incarnation, Lineage, MemberId, Position, SessionId, ShardId, UserId},
     replay_budget::ReplayBudget,
     settings::Settings,
@@ -108,6 +108,8 @@ pub enum CommonCommand {
     SetReplayBudget(ReplayBudget),
     /// Sets how much of a channel shard's history one account or address may fill within an hour.
     SetHistoryShare(HistoryShare),
+    /// Sets the capacity from which a channel shard without a size limit derives the shares of its writers.
+    SetShardCapacity(ShardCapacity),
 }
 
 impl CommonCommand {
@@ -119,6 +121,7 @@ impl CommonCommand {
             Self::ForceSnapshot => Some(Feature::TextPurging),
             Self::SetReplayBudget(_) => Some(Feature::ReplayBudget),
             Self::SetHistoryShare(_) => Some(Feature::HistoryShares),
+            Self::SetShardCapacity(_) => Some(Feature::CapacityShares),
         }
     }
 }

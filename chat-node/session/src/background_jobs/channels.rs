@@ -7,7 +7,7 @@ use chat_state::{
     access::DeclaredModes,
     channels::{ChannelShard, action::ServerAction},
     command::{ChannelFlag, Command, CommonCommand},
-    history_share::HistoryShare,
+    history_share::{HistoryShare, ShardCapacity},
     ids::Incarnation,
 };
 
@@ -16,6 +16,9 @@ use crate::{
     lines::channel_flag,
     room::RoomView,
 };
+
+/// The capacity that is assumed for a store that reports none, until the room's data takes half of it.
+const MIN_ASSUMED_CAPACITY_BYTES: u64 = 10 << 30;
 
 /// Proposes to restore any modes, key or flood limit that the configuration declares for a channel but that
 /// the channel does not currently have.
@@ -63,6 +66,21 @@ pub(super) fn set_history_share(room: &RoomView, share: HistoryShare, job_reques
         if shard.history_share().is_some_and(|present| present != share) {
             let command = Command::Common(CommonCommand::SetHistoryShare(share));
             job_requests.request_once(Job::HistoryShare(shard.shard()), shard.shard(), command);
+        }
+    }
+}
+
+/// Proposes each channel shard's part of the storage's capacity, from which the shard derives the shares of its writers.
+///
+/// The capacity of a shared disk changes all the time, so a difference of less than an eighth is ignored.
+pub(super) fn set_shard_capacity(room: &RoomView, job_requests: &mut JobRequests<'_>) {
+    let Some(usage) = room.storage_usage else { return };
+    let assumed_bytes = MIN_ASSUMED_CAPACITY_BYTES.max(usage.used_bytes.saturating_mul(2));
+    let bytes = usage.capacity_bytes.unwrap_or(assumed_bytes) / u64::from(room.config.shards);
+    for shard in room.replicas.channels() {
+        if shard.capacity().is_some_and(|present| present.0.abs_diff(bytes) > present.0 / 8) {
+            let command = Command::Common(CommonCommand::SetShardCapacity(ShardCapacity(bytes)));
+            job_requests.request_once(Job::ShardCapacity(shard.shard()), shard.shard(), command);
         }
     }
 }

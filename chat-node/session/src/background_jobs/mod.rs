@@ -51,7 +51,7 @@ use chat_state::{
 use crate::{
     background_jobs::{
         access_policy::{OutdatedRevisionWarning, propose_access_policy},
-        channels::{drop_ended_incarnations, set_declared_modes, set_history_share},
+        channels::{drop_ended_incarnations, set_declared_modes, set_history_share, set_shard_capacity},
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
         memory_shortage::report_memory_shortage,
@@ -492,6 +492,7 @@ impl BackgroundJobs {
             set_declared_modes(room, shard, job_requests);
         }
         set_replay_budget(room, self.replay_budget, job_requests);
+        set_shard_capacity(room, job_requests);
         if self.revision == SettingsRevision::Automatic
             || self.settings.revision >= directory.settings().revision
         {

@@ -46,6 +46,7 @@ pub(crate) enum Job {
     Shed(ShardId),
     ReplayBudget(ShardId),
     HistoryShare(ShardId),
+    ShardCapacity(ShardId),
     MemoryShortage(Option<MemoryShortage>),
 }
 

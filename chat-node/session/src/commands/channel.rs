@@ -1,6 +1,6 @@
 //! The channel commands JOIN, PART and TOPIC.
 
-use std::{mem, sync::Arc};
+use std::{mem, ops::ControlFlow, sync::Arc};
 
 use chat_protocol::{Capability, Line, casemap, name, numeric};
 use chat_state::{
@@ -25,7 +25,7 @@ use crate::{
         channel_info::send_channel_info,
         channel_service::registration::{charge_registration, require_kept_channels},
         long_reply::names_reply_capacity,
-        message::attribution_for,
+        message::{attribution_for, slow_down_flood},
         names::{send_implicit_names, typical_entry_bytes},
         params::{check_member_or_server_operator, check_membership, require_channel, split_unique_names},
         read_marker::send_read_marker,
@@ -214,25 +214,31 @@ fn leave_channel(cx: &mut CommandContext<'_>, channel: &ChannelRef, reason: Opti
     cx.propose_action(channel.id.shard, action, kind);
 }
 
-pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) {
+pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) -> LineOutcome {
     let name = line.params.get_or_empty(0);
     let Some(channel) = require_channel(cx, name) else {
         let action = if line.params.len() > 1 { AuditAction::ChangeTopic } else { AuditAction::ReadChannel };
-        return cx.audit_denial_in(name, action, "");
+        cx.audit_denial_in(name, action, "");
+        return LineOutcome::Done;
     };
     match line.params.at(1) {
         None => show_topic(cx, &channel),
         Some(text) => {
             if !check_member_or_server_operator(cx, &channel) {
-                return cx.audit_denial_in(name, AuditAction::ChangeTopic, "");
+                cx.audit_denial_in(name, AuditAction::ChangeTopic, "");
+                return LineOutcome::Done;
             }
             if !cx.check_writable("TOPIC") {
-                return;
+                return LineOutcome::Done;
+            }
+            if let ControlFlow::Break(outcome) = slow_down_flood(cx, "TOPIC", &[channel.id.shard]) {
+                return outcome;
             }
             let limit = usize::from(cx.room.replicas.directory().settings().limits.topic_length);
             propose_topic(cx, &channel, name::truncate(text, limit));
         }
     }
+    LineOutcome::Done
 }
 
 fn propose_topic(cx: &mut CommandContext<'_>, channel_ref: &ChannelRef, topic: &str) {

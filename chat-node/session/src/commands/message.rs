@@ -29,6 +29,9 @@ use crate::{
     types::LineOutcome,
 };
 
+/// Maximum time for which the message of a flooding account waits. The connection's later commands wait with it.
+const MAX_FLOOD_DELAY_MS: u64 = 60_000;
+
 /// A list with one element per message target. The first element is stored inline, since nearly all messages
 /// have a single target.
 type PerTarget<T> = SmallVec<[T; 1]>;
@@ -198,6 +201,11 @@ fn send_to_targets(
     if shards.iter().any(|shard| cx.room.has_backlog(*shard)) {
         return delay_or_reject(cx, verb, &shards);
     }
+    if is_stored()
+        && let ControlFlow::Break(outcome) = slow_down_flood(cx, verb, &shards)
+    {
+        return outcome;
+    }
     let user = cx.room.replicas.directory().user(cx.identity.user);
     if pending && user.is_some_and(|user| shards.iter().any(|shard| !user.shards.contains(shard))) {
         return LineOutcome::Wait;
@@ -231,6 +239,36 @@ fn delay_or_reject(cx: &mut CommandContext<'_>, verb: &str, shards: &[ShardId]) 
     };
     cx.fail(verb, "READ_ONLY", &[], reason);
     LineOutcome::Done
+}
+
+/// Delays a command that adds to the history in `shards`, if the client's account has written its share of the room's
+/// capacity. Rejects the command instead if the delay would exceed [`MAX_FLOOD_DELAY_MS`].
+pub(super) fn slow_down_flood(
+    cx: &mut CommandContext<'_>,
+    verb: &str,
+    shards: &[ShardId],
+) -> ControlFlow<LineOutcome> {
+    let delays = shards.iter().filter_map(|shard| cx.room.account_write_delay_ms(cx.identity.user, *shard));
+    let Some(delay_ms) = delays.max() else { return ControlFlow::Continue(()) };
+    // The delay does not include the messages that are in flight, so only one may be.
+    if !cx.connection().commands.pending.is_empty() {
+        return ControlFlow::Break(LineOutcome::Wait);
+    }
+    match delay_ms {
+        0 => ControlFlow::Continue(()),
+        1..=MAX_FLOOD_DELAY_MS => {
+            cx.retry_next_tick();
+            ControlFlow::Break(LineOutcome::Wait)
+        }
+        _ => {
+            let minutes = delay_ms.div_ceil(60_000);
+            let text = format!(
+                "Your account or address has written its share of this server's storage. Try again in {minutes} minutes"
+            );
+            cx.fail(verb, "QUOTA_EXCEEDED", &[], &text);
+            ControlFlow::Break(LineOutcome::Done)
+        }
+    }
 }
 
 fn resolve_allowed_recipient<'a>(

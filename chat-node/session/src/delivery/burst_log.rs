@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use chat_state::{
     channels::history::Lane,
     event::{Event, EventKind},
-    ids::UserId,
+    ids::{ShardId, UserId},
 };
 
-use crate::{delivery::Delivery, room::RoomView};
+use crate::{delivery::Delivery, room::RoomView, types::Counters};
 
 /// Minimum time between two log lines about the same address.
 const REPEAT_AFTER_MS: u64 = 600_000;
@@ -40,10 +40,27 @@ impl BurstLog {
 }
 
 impl Delivery {
-    /// Logs the sender of `event` if the event is a message in a burst lane.
-    pub(super) fn log_burst(&mut self, room: &RoomView, event: &Event) {
-        let EventKind::Message { name, message, number, .. } = &event.kind else { return };
-        let Some(sender) = event.actor.filter(|_| Lane::of_number(*number) == Lane::Burst) else { return };
+    /// Logs the sender of `event` if the event is a message of a burst, or if the sender must now slow down.
+    pub(super) fn report_flood(
+        &mut self,
+        room: &RoomView,
+        counters: &mut Counters,
+        shard: ShardId,
+        event: &Event,
+    ) {
+        let (EventKind::Message { name, message, number: number @ 1.., .. }, Some(sender)) =
+            (&event.kind, event.actor)
+        else {
+            return;
+        };
+        let consequence = if room.account_write_delay_ms(sender, shard).is_some_and(|delay_ms| delay_ms > 0) {
+            counters.slowed_messages += 1;
+            "it is slowed down"
+        } else if Lane::of_number(*number).is_burst() {
+            "its new messages are the first to be removed"
+        } else {
+            return;
+        };
         let sender_and_time = (sender, room.now.monotonic_ms);
         if self.burst_log.last_checked.replace(sender_and_time) == Some(sender_and_time) {
             return;
@@ -57,8 +74,8 @@ impl Delivery {
                 account = message.author().map(|account| &*account.name),
                 nick = user.nick,
                 channel = Some(&**name).filter(|name| !name.is_empty()),
-                "an account or address has exceeded its share of history, so its new messages are the first to be \
-                 removed. If this is a flood, ban it. Otherwise, raise chat.history.maxSharePercent"
+                "an account or address has exceeded its share of history, so {consequence}. If this is a flood, ban it. \
+                 Otherwise, raise chat.history.maxSharePercent"
             );
         }
     }

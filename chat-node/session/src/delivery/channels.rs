@@ -222,7 +222,7 @@ impl Delivery {
         if message.kind != MessageKind::Topic {
             clients.counters.committed_messages += 1;
         }
-        self.log_burst(room, event);
+        self.report_flood(room, &mut clients.counters, shard, event);
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), Body::Message { kind: MessageKind::Privmsg, target, .. }) = (away, echo) {
             clients.reply_to(room, requester.reply_target()).send_numeric_with_text(

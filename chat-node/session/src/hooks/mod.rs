@@ -7,13 +7,16 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 use chat_features::Feature;
 use chat_protocol::{multiline::wrap_at_spaces, wire_sizes::MAX_BODY_TEXT_BYTES};
 use chat_state::{
-    channels::action::ServerAction,
+    channels::{action::ServerAction, history::CapacityWriter},
     command::{HookMessage, HookRate, IdempotencyKey},
     outcome::{Outcome, Refusal},
 };
 
 use self::addressees::HookAddressees;
 use crate::{log::ProposalQueue, room::RoomView, token, types::Counters};
+
+/// Minimum time between two log lines about flooding webhooks.
+const FLOOD_LOG_INTERVAL_MS: u64 = 600_000;
 
 /// An authenticated webhook request.
 #[derive(Clone, Debug)]
@@ -70,6 +73,8 @@ pub(crate) struct Hooks {
     /// For each webhook that is over its rate limit, the monotonic time at which it may post again. Until
     /// then, the worker rejects its requests without writing them to the log.
     limited_until_ms: BTreeMap<Arc<str>, u64>,
+    /// The monotonic time before which no further flood of a webhook is logged.
+    next_flood_log_ms: u64,
 }
 
 impl Hooks {
@@ -139,6 +144,9 @@ impl Hooks {
         if let Some(until_ms) = self.limited_until_ms.get(&message.hook) {
             return Err(HookResult::RateLimited { retry_after_ms: until_ms - room.now.monotonic_ms });
         }
+        if let Some(retry_after_ms) = flood_delay_ms(room, &message) {
+            return Err(HookResult::RateLimited { retry_after_ms });
+        }
         let overload = room.room_full_reason().or_else(|| room.shard_overload_reason(shard));
         room.read_only.as_deref().or(overload).map_or(Ok(message), unavailable)
     }
@@ -157,6 +165,7 @@ impl Hooks {
         let result = match outcome {
             Outcome::Applied(_) => {
                 counters.committed_messages += 1;
+                self.report_flood(room, counters, message);
                 HookResult::Posted
             }
             Outcome::Refused(refusal) => refusal.into(),
@@ -168,6 +177,22 @@ impl Hooks {
         self.results.push((message.request, result));
     }
 
+    /// Counts and logs a posted message if its webhook must now slow down.
+    fn report_flood(&mut self, room: &RoomView, counters: &mut Counters, message: &HookMessage) {
+        if flood_delay_ms(room, message).is_none() {
+            return;
+        }
+        counters.slowed_messages += 1;
+        if room.now.monotonic_ms >= self.next_flood_log_ms {
+            self.next_flood_log_ms = room.now.monotonic_ms + FLOOD_LOG_INTERVAL_MS;
+            tracing::warn!(
+                hook = &*message.hook,
+                "a hook has exceeded its share of history, so it is slowed down. If this is a flood, fix its sender. \
+                 Otherwise, raise chat.history.maxSharePercent"
+            );
+        }
+    }
+
     /// Reports a rejected webhook message. Does nothing if the outcome is unknown (`reject_reason` is `None`), because
     /// the log resends the message.
     pub(crate) fn fail_hook_request(&mut self, message: &HookMessage, reject_reason: Option<&str>) {
@@ -175,6 +200,12 @@ impl Hooks {
             reject_reason.map(|reason| (message.request, HookResult::Unavailable(reason.to_owned())));
         self.results.extend(result);
     }
+}
+
+/// Returns how long the webhook of `message` must wait, if it has written more than its share of the room's capacity.
+fn flood_delay_ms(room: &RoomView, message: &HookMessage) -> Option<u64> {
+    let writer = CapacityWriter::hook(&HookMessage::sender_prefix(&message.hook));
+    room.write_delay_ms(writer, message.channel.shard).filter(|delay_ms| *delay_ms > 0)
 }
 
 fn hash_idempotency_key(key: &str) -> IdempotencyKey {

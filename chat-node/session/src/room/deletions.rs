@@ -39,13 +39,16 @@ impl ScheduledDeletion {
     }
 }
 
-fn describe_limits(
-    HistoryLimits { max_age_ms, max_messages, max_bytes }: HistoryLimits,
-    shards: u16,
-) -> String {
-    let (age, size) =
-        (Span::from_secs(max_age_ms / 1000), history_size::format_quantity(max_bytes * u64::from(shards)));
-    format!("maxAge {age}, maxMessages {max_messages}, maxBytes {size}")
+fn describe_limits(limits: HistoryLimits, shards: u16) -> String {
+    let age = format!("maxAge {}", Span::from_secs(limits.max_age_ms / 1000));
+    let count = format!("maxMessages {}", limits.max_messages);
+    let size = format!("maxBytes {}", history_size::format_quantity(limits.max_bytes * u64::from(shards)));
+    let set_limits: Vec<String> =
+        [(limits.has_age_limit(), age), (limits.has_count_limit(), count), (limits.has_size_limit(), size)]
+            .into_iter()
+            .filter_map(|(is_set, limit)| is_set.then_some(limit))
+            .collect();
+    if set_limits.is_empty() { "no limits".to_owned() } else { set_limits.join(", ") }
 }
 
 impl RoomView {

@@ -9,6 +9,7 @@ pub(crate) mod addressees;
 pub(crate) mod admission;
 mod archives;
 pub(crate) mod backpressure;
+mod capacity_shares;
 mod channel_rights;
 pub(crate) mod conversations;
 pub(crate) mod deletions;

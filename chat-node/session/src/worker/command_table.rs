@@ -218,7 +218,7 @@ static COMMANDS: &[CommandInfo] = &[
     command("TOPIC", "<channel> [<topic>]")
         .required_params(1)
         .sent_per_channel()
-        .handler(|cx, line, _| handle_topic(cx, line)),
+        .retryable_handler(|cx, line, _| handle_topic(cx, line)),
     command("UNKLINE", "<mask>").required_params(1).handler(|cx, line, _| handle_unkline(cx, line)),
     command("UNREAD", "[<channel or nick>{,<channel or nick>}]")
         .retryable_handler(|cx, line, components| handle_unread(cx, components.history, line)),

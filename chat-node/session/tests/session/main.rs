@@ -26,4 +26,5 @@ mod search;
 mod sign_in_limits;
 mod stored_data;
 mod transcripts;
+mod unlimited_history;
 mod unread;

@@ -203,6 +203,9 @@ impl ChannelShard {
                 if enables(Feature::HistoryLanes) {
                     self.enable_history_lanes();
                 }
+                if enables(Feature::CapacityShares) {
+                    self.enable_capacity_shares();
+                }
                 if enables(Feature::AccountRanks) {
                     self.migrate_to_right_sources();
                 }
@@ -239,6 +242,7 @@ impl ChannelShard {
                 Err(self.state.common.record_sweep())
             }
             CommonCommand::SetHistoryShare(share) => self.set_history_share(*share),
+            CommonCommand::SetShardCapacity(capacity) => self.set_capacity(*capacity),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget),
             // Handled by `apply_begin_lineage`.
             CommonCommand::BeginLineage(_) => Err(Refusal::Malformed),

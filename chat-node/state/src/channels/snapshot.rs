@@ -277,8 +277,7 @@ impl ChannelShard {
         let has_segments = level.supports(Feature::HistorySegments);
         let chunks = DecodedChunks::decode(&state.common, chunks.take_while(|_| !has_segments))?;
         let (history, tail) = if has_segments {
-            let summaries =
-                Summaries::restore(&mut added, level.supports(Feature::HistoryLanes), state.common.position)?;
+            let summaries = Summaries::restore(&mut added, level, state.common.position)?;
             (History::Summarized(summaries), Tail::after(state.common.position))
         } else {
             (History::Legacy(chunks.history(index)?), Tail::default())

@@ -285,7 +285,9 @@ impl Directory {
             CommonCommand::ForceSnapshot => return Err(self.state.common.record_sweep()),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget)?,
             // `apply_begin_lineage` handles `BeginLineage`, and the directory has no history to share.
-            CommonCommand::BeginLineage(_) | CommonCommand::SetHistoryShare(_) => {
+            CommonCommand::BeginLineage(_)
+            | CommonCommand::SetHistoryShare(_)
+            | CommonCommand::SetShardCapacity(_) => {
                 return Err(Refusal::Malformed);
             }
         };

@@ -40,7 +40,7 @@ pub(super) fn config_yaml(settings: &[(String, String)], accounts: &Path) -> Str
         "serverName": "irc.test",
         "hideAddresses": false,
         "accounts": {"directory": accounts, "operators": []},
-        "chat": {"motd": "", "limits": {}, "history": {}},
+        "chat": {"motd": "", "limits": {}, "history": {"maxAge": "7d", "maxMessages": 10_000}},
     });
     let mut channels: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for (name, value) in settings {

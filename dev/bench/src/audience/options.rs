@@ -180,8 +180,8 @@ impl Preset {
             broadcasts: 3,
             max_connections: ConnectionLimits::default().max_connections,
             history: HistorySettings {
-                max_age: Span::from_secs(history_days * 86_400),
-                max_messages: 100_000,
+                max_age: Some(Span::from_secs(history_days * 86_400)),
+                max_messages: Some(100_000),
                 max_bytes: history_bytes.map(str::to_owned),
                 max_share_percent: None,
             },
@@ -313,9 +313,9 @@ impl fmt::Display for Settings {
             f,
             "Chat nodes: {nodes}; `maxConnections`: {max_connections}; memory limit: {memory}; history: {}, {} \
              messages, {}; all other limits have their defaults.",
-            history.max_age,
-            history.max_messages,
-            history.max_bytes.as_deref().unwrap_or("the default size"),
+            history.max_age(),
+            history.max_messages(),
+            history.max_bytes.as_deref().unwrap_or("no size limit"),
         )
     }
 }

@@ -89,7 +89,7 @@ fn start_room(options: &Options, channels: &[String]) -> Result<Room> {
     room.chat = serde_json::from_value(json!({
         "channels": channels.iter().map(|name| json!({"name": name})).collect::<Vec<_>>(),
     }))?;
-    room.chat.history.max_age = Span::from_secs(options.retention_seconds);
+    room.chat.history.max_age = Some(Span::from_secs(options.retention_seconds));
     room.bootstrap()?;
     Ok(room)
 }

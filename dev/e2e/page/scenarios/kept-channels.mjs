@@ -16,7 +16,7 @@ export const desktop = {
     const { page } = ada;
     await register(ada);
     await ada.say('/join #inc-42');
-    await reads(ada, '#summary-lifetime, #summary-retention', 'Kept channel', '7 days of history');
+    await reads(ada, '#summary-lifetime, #summary-retention', 'Kept channel', 'History does not expire');
     await ada.say('the database is down');
 
     await page.click('#open-invite');

@@ -21,7 +21,7 @@ import { ACCOUNTS, randomSentence, randomTopic, SERVICES } from './texts.mjs';
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 24 * 60 * MINUTE_MS;
-/** One day less than the example's `history.maxAge`, so that nothing has expired. */
+/** The number of days that the room's history covers. */
 const DAYS = 364;
 /** Ordinary activity happens in slots, because each moment costs the generator a round trip to the node's disk. */
 const SLOTS_PER_DAY = 6;

@@ -219,6 +219,7 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         node_metrics::SHARD_POSITION,
         node_metrics::LOG_BYTES,
         node_metrics::HISTORY_DAMAGED_CHUNKS,
+        node_metrics::HISTORY_SLOWED_MESSAGES,
         node_metrics::HISTORY_TRIMMED_MESSAGES,
         node_metrics::HOOK_REQUESTS,
         node_metrics::READ_ONLY,

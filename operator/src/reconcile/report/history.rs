@@ -1,4 +1,4 @@
-//! Reports the size of a room's history, and problems with its size limit. Performs no I/O.
+//! Reports the size of a room's history, and the limits that delete messages early or do not fit. Performs no I/O.
 
 use api::{
     ChatRoom, History,
@@ -36,7 +36,8 @@ pub(super) fn history_status(
     };
     let (history, reached) = match nodes::up_to_date_statuses(observed).next() {
         None => {
-            (old.and_then(|old| old.history.clone()), previous_detail(condition_types::SIZE_LIMIT_REACHED))
+            let reasons = [condition_types::SIZE_LIMIT_REACHED, condition_types::COUNT_LIMIT_REACHED];
+            (old.and_then(|old| old.history.clone()), reasons.into_iter().find_map(previous_detail))
         }
         Some(node) => {
             let size = node.history.map(history_size::HistorySize::rounded);
@@ -45,7 +46,7 @@ pub(super) fn history_status(
                 max_size: history_size::format_quantity(size.max_bytes),
                 nodes: view.map(split_history::node_rows).unwrap_or_default(),
             });
-            (history, size.filter(|size| size.full_shards > 0).map(|size| limit_reached(size.max_bytes)))
+            (history, size.and_then(limit_reached))
         }
     };
     let too_large =
@@ -58,14 +59,22 @@ pub(super) fn history_status(
     (history, too_large.or(reached).map(condition))
 }
 
-fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
+/// Returns the reason to report if a limit on size or count is deleting messages.
+fn limit_reached(size: history_size::HistorySize) -> Option<ReasonAndMessage> {
+    if size.full_shards > 0 {
+        let message = format!(
+            "a shard has filled its part of the {} history size limit, so each new message deletes an old one. \
+             To keep more, raise or remove spec.chat.history.maxBytes",
+            history_size::format_quantity(size.max_bytes)
+        );
+        return Some(ReasonAndMessage::new(condition_types::SIZE_LIMIT_REACHED, message));
+    }
     let message = format!(
-        "a shard has filled its part of the {} history size limit, so it deletes messages that maxAge and \
-         maxMessages would keep. Increase spec.chat.history.maxBytes, or lower maxAge or \
-         maxMessages",
-        history_size::format_quantity(max_bytes)
+        "a conversation has reached the limit of {} messages, so each new message deletes its oldest one. To keep \
+         more, raise or remove spec.chat.history.maxMessages",
+        size.reached_max_messages?
     );
-    ReasonAndMessage::new(condition_types::SIZE_LIMIT_REACHED, message)
+    Some(ReasonAndMessage::new(condition_types::COUNT_LIMIT_REACHED, message))
 }
 
 /// A disk or memory limit that constrains the size of the message history.
@@ -79,11 +88,10 @@ struct StorageCapacity {
 }
 
 /// Returns a `LimitDoesNotFit` reason if the room's storage is too small for `spec.chat.history.maxBytes`.
-///
-/// The check is skipped if `maxBytes` is not set, because most rooms never come close to the default limit.
 fn limit_exceeds_storage(room: &Room) -> Option<ReasonAndMessage> {
     let written = room.config.chat.history.max_bytes.as_ref()?;
-    let mut limit = history_size::parse(written).ok()?;
+    let mut limit =
+        history_size::parse(written).ok().filter(|bytes| *bytes < history_size::UNLIMITED_BYTES)?;
     if let Some(stateful) = room.stateful().filter(|stateful| stateful.splits_history) {
         let (shards, voters) = (u64::from(stateful.shards), u64::from(stateful.voters()));
         let nodes = u64::try_from(room.spec_replicas.unwrap_or(0)).unwrap_or(0).max(voters);

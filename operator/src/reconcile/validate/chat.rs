@@ -67,15 +67,14 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
         channels,
         keep_channels: keep_channels.unwrap_or(false),
         history: config::HistorySettings {
-            max_age: errors.parse_bounded_duration(
-                "spec.chat.history.maxAge",
-                &history.max_age,
-                setting_ranges::HISTORY_AGE,
-            ),
+            max_age: history.max_age.as_ref().map(|text| {
+                errors.parse_bounded_duration("spec.chat.history.maxAge", text, setting_ranges::HISTORY_AGE)
+            }),
             max_messages: history.max_messages,
             max_bytes: history.max_bytes.clone(),
             max_share_percent: history.max_share_percent,
-        },
+        }
+        .with_explicit_limits(),
         limits: limits.clone(),
         deletion_grace_period: (deletion_grace_period.as_ref()).map_or(DEFAULT_GRACE_PERIOD, |text| {
             errors.parse_duration("spec.chat.deletionGracePeriod", text)

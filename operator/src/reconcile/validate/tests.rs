@@ -75,7 +75,7 @@ fn spec_settings_are_copied_to_the_node_config() {
     );
     assert_eq!((config.limits.command_burst, config.limits.commands_per_second), (8, 9));
     assert_eq!((config.chat.motd.as_str(), config.chat.channels[0].name.as_str()), ("a\nb", "#a"));
-    assert_eq!((config.chat.history.max_messages, config.chat.limits.nick_length), (5, 9));
+    assert_eq!((config.chat.history.max_messages(), config.chat.limits.nick_length), (5, 9));
     assert!(config.listeners.irc.is_none());
     assert_eq!(room.ports.service_ports(), [("web", 80)]);
     assert_eq!(config.listeners.web.as_ref().unwrap().address.port(), contract::ports::WEB);

@@ -2,13 +2,16 @@
 //!
 //! From feature level 6 on, each conversation has [lanes](Lane). `maxMessages` applies to each lane, so
 //! neither reactions nor a burst displace the conversation's text. At `maxBytes`, bursts are removed first.
+//! Without `maxBytes`, `capacity_shares.rs` limits what a flood can add.
 
 use std::collections::BTreeSet;
 
-use chat_entry::{conversation::Lane, planted_bug};
+use chat_entry::{conversation::Lane, history_share::HistoryShare, planted_bug};
+use serde::{Deserialize, Serialize};
 
 use super::{
     ConversationKey, Record,
+    capacity_shares::{CapacityShares, CapacityWriter},
     conversation_summary::Summary,
     summaries::Summaries,
     writer_shares::{Scope, ShareLimits},
@@ -37,14 +40,14 @@ const MIN_MESSAGES_FOR_SHARES: u64 = 8;
 pub struct TrimmedMessages {
     pub by_max_messages: u64,
     pub by_max_bytes: u64,
-    /// The messages that were removed from burst lanes, by either limit. The other fields exclude them.
+    /// The messages that were removed from burst lanes and flood lanes, for any reason. The other fields exclude them.
     pub from_bursts: u64,
 }
 
 impl TrimmedMessages {
     fn add(&mut self, lane: Lane, limit: Limit, count: u64) {
         let counter = match (lane, limit) {
-            (Lane::Burst, _) => &mut self.from_bursts,
+            (Lane::Burst | Lane::Flood, _) => &mut self.from_bursts,
             (_, Limit::MaxMessages) => &mut self.by_max_messages,
             (_, Limit::MaxBytes) => &mut self.by_max_bytes,
         };
@@ -60,6 +63,13 @@ impl std::iter::Sum for TrimmedMessages {
             from_bursts: sum.from_bursts + next.from_bursts,
         })
     }
+}
+
+/// The latest removal of a message by `maxMessages`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct CountLimitReached {
+    pub(super) max_messages: u32,
+    pub(super) time_ms: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -82,16 +92,23 @@ impl Summaries {
     /// Counts a new message against the shares of its sender, and returns the key of the lane for it.
     pub(super) fn assign_lane(
         &mut self,
-        NewMessage { conversation, author, message, bytes }: NewMessage<'_>,
+        new: NewMessage<'_>,
         limits: HistoryLimits,
         now_ms: u64,
     ) -> ConversationKey {
+        let NewMessage { conversation, author, message, bytes } = new;
         if !self.has_lanes {
             return conversation;
         }
         let key = conversation.in_lane(if message.kind.is_text() { Lane::Main } else { Lane::Reactions });
+        if self.charge_capacity_share(new, limits) {
+            return key.in_lane(Lane::Flood);
+        }
         // Webhooks have their own rate limit, so their messages never count as a burst.
-        if author == PersonId::Guest(UserId::HOOK) {
+        let is_hook = author == PersonId::Guest(UserId::HOOK);
+        let is_unlimited =
+            self.capacity_shares.is_some() && !limits.has_size_limit() && !limits.has_count_limit();
+        if is_hook || is_unlimited {
             return key;
         }
         // A full shard trims its largest lane, so that lane's size is the effective byte limit of every
@@ -106,6 +123,41 @@ impl Summaries {
         };
         let is_burst = self.shares.charge_message(message, bytes, share_limits, now_ms);
         if is_burst && !planted_bug!(BurstsIgnored) { key.in_lane(Lane::Burst) } else { key }
+    }
+
+    /// Returns the shares of the storage's capacity and their size, unless a size limit replaces them or they are off.
+    pub(super) fn active_capacity_shares(
+        &self,
+        limits: HistoryLimits,
+    ) -> Option<(&CapacityShares, HistoryShare)> {
+        let share = self.shares.share;
+        let is_active = !limits.has_size_limit() && !share.is_unlimited();
+        self.capacity_shares.as_ref().filter(|_| is_active).map(|shares| (shares, share))
+    }
+
+    /// Counts a new message against its writer's share of the capacity. Returns whether it is part of a guest's flood.
+    fn charge_capacity_share(&mut self, new: NewMessage<'_>, limits: HistoryLimits) -> bool {
+        let Some((shares, share)) = self.active_capacity_shares(limits) else { return false };
+        let starts_direct_conversation =
+            new.conversation.channel().is_none() && self.get(new.conversation).is_none();
+        let min_bytes = if starts_direct_conversation { shares.new_conversation_bytes(share) } else { 0 };
+        let (bytes, prefix) = (new.bytes.max(min_bytes), &new.message.prefix);
+        let Some(shares) = &mut self.capacity_shares else { return false };
+        match new.author {
+            PersonId::Guest(UserId::HOOK) => shares.charge(CapacityWriter::hook(prefix), bytes),
+            PersonId::Guest(_) => return !shares.try_charge_guest(prefix, bytes, share),
+            PersonId::Account(account) => {
+                shares.charge(CapacityWriter::Account(account), bytes);
+                shares.charge(CapacityWriter::accounts_at(prefix), bytes);
+            }
+        }
+        false
+    }
+
+    /// Returns the size to which the shard's history can grow: its limit, or else its part of the storage's capacity.
+    pub(super) fn available_bytes(&self, limits: HistoryLimits) -> u64 {
+        let capacity = self.capacity_shares.as_ref().map(|shares| shares.capacity).unwrap_or_default();
+        if limits.has_size_limit() { limits.max_bytes } else { capacity.0 }
     }
 
     /// Returns the scope in which `author` shares the lane `key` with other users, or `None` if a burst in
@@ -146,15 +198,20 @@ impl Summaries {
             }
             summary.count().saturating_sub(limits.max_messages.into())
         });
-        self.trimmed.add(key.lane(), Limit::MaxMessages, removed);
+        if removed > 0 {
+            self.trimmed.add(key.lane(), Limit::MaxMessages, removed);
+            self.count_limit_reached =
+                Some(CountLimitReached { max_messages: limits.max_messages, time_ms: record.event.time_ms });
+        }
         self.enforce_size(limits, record.at);
     }
 
-    /// Enforces the limits on all lanes. `at` is the position of the event that changed the limits.
-    pub(super) fn enforce_limits(&mut self, limits: HistoryLimits, at: Position) {
+    /// Enforces the limits on all lanes. `at` and `time_ms` belong to the event that changed the limits.
+    pub(super) fn enforce_limits(&mut self, limits: HistoryLimits, at: Position, time_ms: u64) {
         let excess = |summary: &Summary| summary.count().saturating_sub(limits.max_messages.into());
         for (key, count) in self.nonzero_counts(|_, summary| excess(summary)) {
             self.trim(key, count, Limit::MaxMessages, at);
+            self.count_limit_reached = Some(CountLimitReached { max_messages: limits.max_messages, time_ms });
         }
         self.enforce_size(limits, at);
     }
@@ -165,19 +222,33 @@ impl Summaries {
         self.shares.share.of(limits.max_bytes)
     }
 
-    /// Removes messages until the shard's history fits in `limits.max_bytes`.
+    /// Removes messages until the shard's history fits in `limits.max_bytes`, or without that limit, until the flood lanes
+    /// fit in their reserve.
     ///
-    /// The oldest messages of the largest burst lane are removed first. Once the bursts fit in their reserve,
-    /// the oldest messages of the largest lane of any kind are removed.
+    /// At `limits.max_bytes`, the oldest messages of the largest burst lane are removed first. Once the bursts fit in
+    /// their reserve, the oldest messages of the largest lane of any kind are removed.
     fn enforce_size(&mut self, limits: HistoryLimits, at: Position) {
+        if let Some((shares, share)) = self.active_capacity_shares(limits) {
+            let reserve_bytes = shares.flood_reserve_bytes(share);
+            while self.flood_bytes > reserve_bytes
+                && let Some(lane) = self.largest_flood()
+            {
+                self.trim_step(lane, self.flood_bytes - reserve_bytes, at);
+            }
+        }
         while self.bytes > limits.max_bytes {
             let has_excess_bursts = self.burst_bytes > self.burst_reserve_bytes(limits);
             let next = if has_excess_bursts { self.largest_burst() } else { self.largest() };
-            let Some((bytes, key)) = next else { return };
-            let step = (self.bytes - limits.max_bytes).min(bytes) / STEP_SIZE_DIVISOR;
-            let count = self.get(key).map_or(0, |summary| summary.count_oldest_within_bytes(step));
-            self.trim(key, count.max(1), Limit::MaxBytes, at);
+            let Some(lane) = next else { return };
+            self.trim_step(lane, self.bytes - limits.max_bytes, at);
         }
+    }
+
+    /// Removes a part of `excess_bytes`, but at least one message, from the lane `key`, which has `bytes`.
+    fn trim_step(&mut self, (bytes, key): (u64, ConversationKey), excess_bytes: u64, at: Position) {
+        let step = excess_bytes.min(bytes) / STEP_SIZE_DIVISOR;
+        let count = self.get(key).map_or(0, |summary| summary.count_oldest_within_bytes(step));
+        self.trim(key, count.max(1), Limit::MaxBytes, at);
     }
 
     fn trim(&mut self, key: ConversationKey, count: u64, limit: Limit, at: Position) {

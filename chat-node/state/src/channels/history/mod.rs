@@ -6,13 +6,14 @@
 //! - State: the metadata of one lane of a conversation (`conversation_summary.rs`), and of all lanes
 //!   (`summaries.rs`). Direct conversations are stored compactly in `packed_summaries.rs`, which uses
 //!   `packed_summary.rs` and `packed_map.rs`.
-//! - Removing messages: `limits.rs` with `writer_shares.rs` and `size_index.rs`, `erasure.rs`, and early
+//! - Removing messages: `limits.rs` with `writer_shares.rs`, `capacity_shares.rs` and `size_index.rs`, `erasure.rs`, and early
 //!   deletion when storage is full (`shedding.rs`). `retention.rs` decides whether a stored message is still
 //!   part of history, and `removals.rs` records which segments may contain removed text.
 //! - Reading: `query.rs` reads a page from the parts of one conversation (`conversation_part.rs`), and `search.rs` covers
 //!   many conversations. `page_quota.rs` decides when a page is full.
 //! - `legacy.rs`: the rules below feature level 5.
 
+mod capacity_shares;
 mod conversation_part;
 mod conversation_summary;
 mod erasure;
@@ -38,7 +39,9 @@ use std::{collections::BTreeSet, sync::Arc};
 pub use chat_entry::conversation::{ConversationKey, Lane, MessageStamp};
 use chat_features::Feature;
 
+use self::capacity_shares::CapacityShares;
 pub use self::{
+    capacity_shares::{CapacityWriter, write_delay_ms},
     conversation_part::{
         ConversationPart, DirectConversationPart, Direction, LatestMessage, MessageWindow, RecordFilter,
         SegmentScan, Segments,
@@ -60,7 +63,7 @@ pub(super) use self::{
 use crate::{
     channels::{ChannelShard, Indexes},
     event::EventKind,
-    history_share::HistoryShare,
+    history_share::{HistoryShare, ShardCapacity},
     ids::{ChannelId, PersonId, Position, UserId, home_shard},
     outcome::Refusal,
 };
@@ -68,6 +71,9 @@ use crate::{
 /// Upper bound on the bytes that one message counts against the history limit, with text and tags of maximum
 /// length.
 const MAX_MESSAGE_BYTES: u64 = 21 << 10;
+
+/// How long a shard reports that `maxMessages` has removed a message.
+const COUNT_LIMIT_REPORT_MS: u64 = 86_400_000;
 
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "a shard has only one")]
@@ -228,6 +234,21 @@ impl ChannelShard {
         self.history.summaries().filter(|all| all.has_lanes).map(|all| all.shares.share)
     }
 
+    /// Returns the shard's part of the storage's capacity. Returns `None` without [`Feature::CapacityShares`].
+    pub fn capacity(&self) -> Option<ShardCapacity> {
+        Some(self.history.summaries()?.capacity_shares.as_ref()?.capacity)
+    }
+
+    /// Returns whether the current `maxMessages` has removed a message within the last day. A limit of 0 does not count,
+    /// because it turns the history off.
+    pub fn has_reached_count_limit(&self) -> bool {
+        let reached = self.history.summaries().and_then(|all| all.count_limit_reached);
+        reached.is_some_and(|reached| {
+            (1..=reached.max_messages).contains(&self.history_limits().max_messages)
+                && self.time_ms().saturating_sub(reached.time_ms) < COUNT_LIMIT_REPORT_MS
+        })
+    }
+
     /// Returns how many messages the limits have removed since this replica was created or restored.
     pub fn trimmed_messages(&self) -> TrimmedMessages {
         self.history.summaries().map(|all| all.trimmed).unwrap_or_default()
@@ -293,6 +314,18 @@ impl ChannelShard {
         Ok(EventKind::Noted)
     }
 
+    pub(super) fn set_capacity(&mut self, capacity: ShardCapacity) -> Result<EventKind, Refusal> {
+        match &mut self.history {
+            History::Summarized(Summaries { capacity_shares: Some(shares), .. })
+                if shares.capacity != capacity =>
+            {
+                shares.capacity = capacity;
+                Ok(EventKind::Noted)
+            }
+            _ => Err(Refusal::NoChange),
+        }
+    }
+
     /// Appends a message to the lane `key` and enforces the history limits.
     ///
     /// `record` must have the lane's next sequence number. `owners` are the users for whom a direct
@@ -327,7 +360,8 @@ impl ChannelShard {
         match &mut self.history {
             History::Legacy(legacy) => legacy.enforce_limits(limits),
             History::Summarized(summaries) => {
-                summaries.enforce_limits(limits.history, self.state.common.next_position());
+                let common = &self.state.common;
+                summaries.enforce_limits(limits.history, common.next_position(), common.time_ms);
             }
         }
         self.unindex_removed_conversations();
@@ -342,6 +376,9 @@ impl ChannelShard {
                 summaries.expire(before_ms);
                 if summaries.has_lanes {
                     summaries.shares.remove_empty_buckets(self.state.common.expiry_time_ms());
+                }
+                if let Some(shares) = &mut summaries.capacity_shares {
+                    shares.decay(self.state.common.expiry_time_ms());
                 }
             }
         }
@@ -359,7 +396,7 @@ impl ChannelShard {
             }
             summaries.update(key, |summary| match key.lane() {
                 Lane::Main => summary.remove_oldest((last_number + 1).saturating_sub(summary.first_number())),
-                Lane::Reactions | Lane::Burst => summary.remove_before(before),
+                Lane::Reactions | Lane::Burst | Lane::Flood => summary.remove_before(before),
             });
             summaries.deleted_at = self.state.common.next_position();
         }
@@ -449,6 +486,15 @@ impl ChannelShard {
             summaries.enable_lanes(self.state.common.next_position());
         }
         self.indexes.index_direct_conversations(&self.history);
+    }
+
+    /// Starts the state that snapshots contain once the log supports [`Feature::CapacityShares`].
+    pub(super) fn enable_capacity_shares(&mut self) {
+        if let History::Summarized(summaries) = &mut self.history {
+            summaries.capacity_shares = Some(CapacityShares::default());
+            // Replicas that were restored from an earlier snapshot do not have this value.
+            summaries.count_limit_reached = None;
+        }
     }
 }
 

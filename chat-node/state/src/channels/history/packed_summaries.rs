@@ -48,26 +48,32 @@ struct PageIndexes {
     by_expiry: BTreeSet<(u64, Key)>,
     by_size: BTreeSet<(u64, Key)>,
     bursts_by_size: BTreeSet<(u64, Key)>,
+    floods_by_size: BTreeSet<(u64, Key)>,
 }
 
 impl PageIndexes {
     /// Adds the candidates of `page` to the indexes, or removes them, depending on `change`.
     fn update(&mut self, page: &Page, change: impl Fn(&mut BTreeSet<(u64, Key)>, (u64, Key)) -> bool) {
-        let (mut oldest, mut largest, mut largest_burst) = (None, None, None);
+        let (mut oldest, mut largest, mut largest_burst, mut largest_flood) = (None, None, None, None);
         for (key, value) in page.entries() {
             let Some(Header { expiry_ms, bytes }) = Header::decode(value) else { continue };
             if oldest.is_none_or(|oldest| (expiry_ms, key) < oldest) {
                 oldest = Some((expiry_ms, key));
             }
             largest = largest.max(Some((bytes, key)));
-            if from_key(key).is_some_and(|found| found.lane == Lane::Burst) {
+            let lane = from_key(key).map(|found| found.lane);
+            if lane.is_some_and(Lane::is_burst) {
                 largest_burst = largest_burst.max(Some((bytes, key)));
+            }
+            if lane == Some(Lane::Flood) {
+                largest_flood = largest_flood.max(Some((bytes, key)));
             }
         }
         for (index, candidate) in [
             (&mut self.by_expiry, oldest),
             (&mut self.by_size, largest),
             (&mut self.bursts_by_size, largest_burst),
+            (&mut self.floods_by_size, largest_flood),
         ] {
             if let Some(candidate) = candidate {
                 change(index, candidate);
@@ -99,8 +105,9 @@ fn to_key(person: PersonId, peer: PersonId, lane: Lane) -> Option<Key> {
 
 /// The inverse of [`to_key`]. Returns `None` for the key of a default nick.
 fn from_key(key: Key) -> Option<DirectLane> {
-    let lane = *Lane::ALL.get(usize::try_from((key.1 % 4).checked_sub(1)?).ok()?)?;
-    Some(DirectLane { first: to_person(key.0), second: to_person(key.1 / 4), lane })
+    let peer_and_lane = key.1.checked_sub(1)?;
+    let lane = *Lane::ALL.get(usize::try_from(peer_and_lane % 4).ok()?)?;
+    Some(DirectLane { first: to_person(key.0), second: to_person(peer_and_lane / 4), lane })
 }
 
 impl DirectLane {
@@ -175,7 +182,7 @@ impl PackedSummaries {
     /// [`Self::default_nick`].
     pub(super) fn latest_message(&self, key: ConversationKey) -> Option<PackedMessage<'_>> {
         let (_, first) = DirectLane::locate(key.in_lane(Lane::Main))?;
-        let lanes = self.summaries.range(first, (first.0, first.1 + Lane::Burst as u64));
+        let lanes = self.summaries.range(first, (first.0, first.1 + Lane::Flood as u64));
         let latest = lanes.filter_map(|(key, value)| from_key(key)?.decode(value)?.newest[0]);
         latest.max_by_key(|message| message.stamp.at)
     }
@@ -207,6 +214,11 @@ impl PackedSummaries {
     /// Returns the size and the key of the largest burst lane.
     pub(super) fn largest_burst(&self) -> Option<(u64, ConversationKey)> {
         self.indexes.bursts_by_size.last().and_then(with_conversation_key)
+    }
+
+    /// Returns the size and the key of the largest flood lane.
+    pub(super) fn largest_flood(&self) -> Option<(u64, ConversationKey)> {
+        self.indexes.floods_by_size.last().and_then(with_conversation_key)
     }
 
     /// Stores a lane's summary, or removes the lane if the summary has no messages. Returns whether the lane

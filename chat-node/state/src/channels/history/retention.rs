@@ -105,7 +105,7 @@ pub struct Retention {
     pub level: FeatureLevel,
     /// The shard's clock at `position`, in Unix milliseconds.
     pub time_ms: u64,
-    /// The size limit of the shard's history, in bytes.
+    /// The size limit of the shard's history in bytes, or without a limit, the shard's part of the storage's capacity.
     pub max_bytes: u64,
     /// The position of the latest event that explicitly deleted messages.
     deleted_at: Position,
@@ -148,7 +148,7 @@ impl Retention {
             position: common.position,
             level: common.level,
             time_ms: common.time_ms,
-            max_bytes: common.history_limits().max_bytes,
+            max_bytes: summaries.available_bytes(common.history_limits()),
             deleted_at,
             freed_at,
             redactions: summaries.redactions.clone(),

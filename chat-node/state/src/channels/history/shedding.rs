@@ -41,7 +41,7 @@ impl PendingLimits {
     /// Returns the number and size of the messages in the lane `key` that these limits would remove. Only
     /// counts messages up to position `through`.
     fn excess(self, key: ConversationKey, summary: &Summary, through: Position) -> Excess {
-        let max_bytes = if key.lane() == Lane::Burst { self.burst_bytes } else { self.bytes };
+        let max_bytes = if key.lane().is_burst() { self.burst_bytes } else { self.bytes };
         let too_large = summary.count_oldest_within_bytes(summary.bytes().saturating_sub(max_bytes));
         let too_many = summary.count().saturating_sub(self.messages);
         let max_count = summary.count_older_than(self.oldest_ms).max(too_large).max(too_many);
@@ -106,7 +106,7 @@ impl ChannelShard {
     fn pending_limits(&self) -> Option<(PendingLimits, &Summaries)> {
         self.deferred_history_limits()?;
         let History::Summarized(summaries) = &self.history else { return None };
-        let limits = HistoryLimits::from_settings(self.settings());
+        let limits = HistoryLimits::from_settings(self.settings(), self.level());
         let oldest_ms = self.expiry_time_ms().saturating_sub(limits.max_age_ms);
         // Bursts are trimmed first, but not below their reserve. All lanes then share what is left.
         let other_bytes = summaries.bytes - summaries.burst_bytes;
@@ -114,11 +114,10 @@ impl ChannelShard {
             limits.max_bytes.saturating_sub(other_bytes).max(summaries.burst_reserve_bytes(limits));
         let sizes: Vec<(Lane, u64)> =
             summaries.iter().map(|(key, summary)| (key.lane(), summary.bytes())).collect();
-        let bursts = sizes.iter().filter(|(lane, _)| *lane == Lane::Burst);
+        let bursts = sizes.iter().filter(|(lane, _)| lane.is_burst());
         let burst_bytes = max_lane_bytes(bursts.map(|(_, bytes)| *bytes).collect(), burst_budget);
-        let remaining = sizes
-            .iter()
-            .map(|&(lane, bytes)| if lane == Lane::Burst { bytes.min(burst_bytes) } else { bytes });
+        let remaining =
+            sizes.iter().map(|&(lane, bytes)| if lane.is_burst() { bytes.min(burst_bytes) } else { bytes });
         let bytes = if summaries.burst_bytes.min(burst_budget) + other_bytes <= limits.max_bytes {
             u64::MAX
         } else {

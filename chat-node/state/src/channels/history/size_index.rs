@@ -9,6 +9,7 @@ use super::{ConversationKey, Lane};
 pub(super) struct SizeIndex {
     all_lanes: BTreeSet<(u64, ConversationKey)>,
     burst_lanes: BTreeSet<(u64, ConversationKey)>,
+    flood_lanes: BTreeSet<(u64, ConversationKey)>,
 }
 
 impl SizeIndex {
@@ -26,8 +27,11 @@ impl SizeIndex {
             }
         };
         replace_entry(&mut self.all_lanes);
-        if key.lane() == Lane::Burst {
+        if key.lane().is_burst() {
             replace_entry(&mut self.burst_lanes);
+        }
+        if key.lane() == Lane::Flood {
+            replace_entry(&mut self.flood_lanes);
         }
     }
 
@@ -37,5 +41,9 @@ impl SizeIndex {
 
     pub(super) fn largest_burst(&self) -> Option<(u64, ConversationKey)> {
         self.burst_lanes.last().copied()
+    }
+
+    pub(super) fn largest_flood(&self) -> Option<(u64, ConversationKey)> {
+        self.flood_lanes.last().copied()
     }
 }

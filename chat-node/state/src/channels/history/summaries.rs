@@ -10,12 +10,14 @@ use std::{
 };
 
 use chat_entry::{conversation::Lane, planted_bug};
+use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use super::{
     ConversationKey, MessageStamp,
+    capacity_shares::CapacityShares,
     conversation_summary::Summary,
-    limits::TrimmedMessages,
+    limits::{CountLimitReached, TrimmedMessages},
     packed_summaries::PackedSummaries,
     removals::Removals,
     retention::{Redactions, Tombstones},
@@ -53,18 +55,28 @@ pub(crate) struct Summaries {
     #[serde(skip)]
     pub(super) shares: WriterShares,
 
+    /// `None` until the shard supports `Feature::CapacityShares`. From then on, snapshots encode this field and the next
+    /// one separately.
+    #[serde(skip)]
+    pub(super) capacity_shares: Option<CapacityShares>,
+    #[serde(skip)]
+    pub(super) count_limit_reached: Option<CountLimitReached>,
+
     /// Index of `conversations`, ordered by how soon their oldest messages expire.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
-    /// Index of `conversations` by size, built on first use. Only a nearly full shard reads the index, so other
+    /// Index of `conversations` by size, built on first use. Only a nearly full or flooded shard reads the index, so other
     /// shards avoid updating it for every message.
     #[serde(skip)]
     size_index: OnceLock<SizeIndex>,
     #[serde(skip)]
     pub(super) bytes: u64,
-    /// The part of `bytes` that is in burst lanes.
+    /// The part of `bytes` that is in burst lanes and flood lanes.
     #[serde(skip)]
     pub(super) burst_bytes: u64,
+    /// The part of `burst_bytes` that is in flood lanes.
+    #[serde(skip)]
+    pub(super) flood_bytes: u64,
     #[serde(skip)]
     pub(super) trimmed: TrimmedMessages,
     /// Keys of removed lanes that the shard still has to delete from its own indexes.
@@ -76,7 +88,7 @@ pub(crate) struct Summaries {
 impl Summaries {
     /// Returns a copy for use in a snapshot. It omits the lookup indexes, which are rebuilt on restore.
     pub(crate) fn without_indexes(&self) -> Self {
-        let Self { deleted_at, freed_at, has_lanes, .. } = *self;
+        let Self { deleted_at, freed_at, has_lanes, count_limit_reached, .. } = *self;
         Self {
             conversations: self.conversations.clone(),
             tombstones: self.tombstones.clone(),
@@ -87,6 +99,8 @@ impl Summaries {
             packed: self.packed.without_indexes(),
             removals: self.removals.clone(),
             shares: self.shares.clone(),
+            capacity_shares: self.capacity_shares.clone(),
+            count_limit_reached,
             ..Self::default()
         }
     }
@@ -97,24 +111,31 @@ impl Summaries {
         if self.has_lanes {
             encode_extension(bytes, &(&self.packed, &self.removals, &self.shares));
         }
+        if self.capacity_shares.is_some() {
+            encode_extension(bytes, &(&self.capacity_shares, self.count_limit_reached));
+        }
     }
 
     /// Decodes and validates the summaries of a snapshot taken at `position`, and rebuilds their indexes.
     pub(crate) fn restore(
         bytes: &mut &[u8],
-        has_lanes: bool,
+        level: FeatureLevel,
         position: Position,
     ) -> Result<Self, RestoreError> {
         const INVALID: RestoreError =
             RestoreError::Inconsistent("a conversation summary has invalid positions, counts or sizes");
         let mut restored: Self = decode_extension(true, bytes)?;
+        let has_lanes = level.supports(Feature::HistoryLanes);
         restored.has_lanes = has_lanes;
         (restored.packed, restored.removals, restored.shares) = decode_extension(has_lanes, bytes)?;
+        (restored.capacity_shares, restored.count_limit_reached) =
+            decode_extension(level.supports(Feature::CapacityShares), bytes)?;
         let are_packed_valid = restored.packed.rebuild_indexes(|lane, summary| {
             let is_valid = summary.is_valid(lane, position) && restored.bytes < MAX_TOTAL_BYTES;
             if is_valid {
                 restored.bytes += summary.bytes();
-                restored.burst_bytes += if lane == Lane::Burst { summary.bytes() } else { 0 };
+                restored.burst_bytes += if lane.is_burst() { summary.bytes() } else { 0 };
+                restored.flood_bytes += if lane == Lane::Flood { summary.bytes() } else { 0 };
             }
             is_valid
         });
@@ -200,6 +221,10 @@ impl Summaries {
 
     pub(super) fn largest_burst(&self) -> Option<(u64, ConversationKey)> {
         self.size_index().largest_burst().max(self.packed.largest_burst())
+    }
+
+    pub(super) fn largest_flood(&self) -> Option<(u64, ConversationKey)> {
+        self.size_index().largest_flood().max(self.packed.largest_flood())
     }
 
     fn size_index(&self) -> &SizeIndex {
@@ -343,8 +368,11 @@ impl Summaries {
             self.update_unpacked(key, change)
         };
         self.bytes = self.bytes - bytes_before + bytes;
-        if key.lane() == Lane::Burst {
+        if key.lane().is_burst() {
             self.burst_bytes = self.burst_bytes - bytes_before + bytes;
+        }
+        if key.lane() == Lane::Flood {
+            self.flood_bytes = self.flood_bytes - bytes_before + bytes;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Detects accounts and addresses that write more than their [share](HistoryShare) of history.
+//! Detects accounts and addresses that write more than their [share](HistoryShare) of the history limits.
 //!
 //! Each writer has a leaky bucket for the shard, and one for each conversation that it writes to. A bucket
 //! holds one share and drains in an hour. A message that overflows any of its buckets belongs to a *burst*.
@@ -24,7 +24,7 @@ const MAX_LEVEL_US: u64 = 2 * WINDOW_US;
 const CLEANUP_INTERVAL_US: u64 = 5_000_000;
 
 /// Minimum share of a shard. It keeps a person's normal writing out of bursts in a very small history.
-const MIN_SHARD_BYTES: u64 = 64 << 10;
+pub(super) const MIN_SHARD_BYTES: u64 = 64 << 10;
 /// Minimum share of a conversation in bytes. It exceeds the largest message.
 const MIN_CONVERSATION_BYTES: u64 = 32 << 10;
 /// Minimum share of a conversation in messages. It keeps a lively exchange out of bursts if `maxMessages` is
@@ -90,7 +90,7 @@ impl WriterShares {
 
         let account = message.author().map(|author| Writer::Account(author.number));
         let mut is_burst = false;
-        for writer in account.into_iter().chain([address_of(&message.prefix)]) {
+        for writer in account.into_iter().chain([Writer::Address(address_hash(&message.prefix))]) {
             is_burst |= self.fill((writer, Scope::Shard), shard_cost_us, now_us);
             if let Some(scope) = limits.conversation_scope {
                 is_burst |= self.fill((writer, scope), conversation_cost_us, now_us);
@@ -121,13 +121,13 @@ impl WriterShares {
     }
 }
 
-/// Returns the writer for the host in a `nick!user@host` prefix. An IPv6 address is reduced to its /64 network.
+/// Returns a hash of the host in a `nick!user@host` prefix. An IPv6 address is reduced to its /64 network.
 /// A hidden host is hashed as it is, because it is already derived from that network.
-fn address_of(prefix: &str) -> Writer {
+pub(super) fn address_hash(prefix: &str) -> u64 {
     let host = prefix.rsplit_once('@').map_or(prefix, |(_, host)| host);
     let ipv6 = host.contains(':').then(|| host.parse().ok()).flatten();
-    Writer::Address(match ipv6.map(network_of) {
+    match ipv6.map(network_of) {
         Some(IpAddr::V6(network)) => fnv1a(&network.octets()),
         _ => fnv1a(host.as_bytes()),
-    })
+    }
 }

@@ -55,10 +55,25 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     check_rooms(&mut rooms, &world.node_image, old_level).await.context("after the upgrade")?;
     for RoomWithClients { room, .. } in &rooms {
         adopt_new_defaults(*room).await?;
+        room.wait_for_field("/spec/chat/history/maxAge", "3650d".into(), WAIT_TIMEOUT).await?;
+        // The operator must not own the fields that it has added.
+        let limit = json!({
+            "apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom",
+            "metadata": {"name": room.name, "namespace": room.namespace},
+            "spec": {"chat": {"history": {"maxAge": "30d"}}},
+        });
+        let command = format!("kubectl apply --server-side --dry-run=server --filename - <<< '{limit}'");
+        cluster.run("bash", &["-c", &command], WAIT_TIMEOUT).await.context("a later limit conflicts")?;
     }
 
     cluster.helm(&["rollback", OPERATOR_RELEASE, "1", "--namespace", OPERATOR_NAMESPACE, "--wait"]).await?;
     check_rooms(&mut rooms, &old_image, old_level).await.context("after the rollback")?;
+    for RoomWithClients { room, .. } in &rooms {
+        let status = &room.get().await?["status"];
+        let keeps_history =
+            status["history"]["maxSize"] == "1048576Gi" && status["pendingDeletions"].is_null();
+        ensure!(keeps_history, "the rollback shortens the history of {}: {status}", room.name);
+    }
     let owners =
         ["get", "pvc/data-old-stateless-store-0", "--output=jsonpath={.metadata.ownerReferences[*].name}"];
     let owners = rooms[1].room.kubectl(&owners).await?;
@@ -104,7 +119,8 @@ impl<'a> RoomWithClients<'a> {
     async fn start(world: &'a World, name: &'a str, mode: Value) -> Result<Self> {
         let room = world.room(world.namespace, name);
         room.create_namespace().await?;
-        let history = json!({"maxMessages": 50_000, "maxSharePercent": 100});
+        // All clients have one address.
+        let history = json!({"maxSharePercent": 100});
         let manifest = json!({
             "apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom",
             "metadata": {"name": name, "namespace": room.namespace},

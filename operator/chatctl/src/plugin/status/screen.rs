@@ -4,7 +4,7 @@ use api::{
     Durability, Guarantees, PendingDeletion, Survival,
     condition_types::{self, ARCHIVED, FILE_STORAGE_USABLE, FILES_AVAILABLE, READY},
 };
-use contract::backup::format_size;
+use contract::{backup::format_size, history_size};
 use serde_json::Value;
 
 use super::{Node, Overview, findings::Severity};
@@ -81,7 +81,16 @@ impl Overview {
             ("Backups", Some(self.schedule().unwrap_or_else(|| "not configured: set spec.backup".into()))),
             (
                 "History",
-                status.history.as_ref().map(|history| format!("{} of {}", history.size, history.max_size)),
+                status.history.as_ref().map(|history| {
+                    let has_limit =
+                        history_size::parse(&history.max_size) != Ok(history_size::UNLIMITED_BYTES);
+                    let limit = if has_limit {
+                        format!(" of {}", history.max_size)
+                    } else {
+                        ", no size limit".into()
+                    };
+                    format!("{}{limit}", history.size)
+                }),
             ),
             (
                 "Last backup",

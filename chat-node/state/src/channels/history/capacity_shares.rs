@@ -1,0 +1,150 @@
+//! Keeps a flood from filling the storage of a room that has no size limit.
+//!
+//! Each writer has a *volume*: the bytes that it has added to the shard's history, with exponential decay. A writer may
+//! have a [share](HistoryShare) of the storage's capacity as its volume. It can therefore write one share at once, and
+//! then one share per [`DECAY_TIME_MS`].
+//!
+//! The excess of guests goes to [flood lanes](super::Lane::Flood), which are trimmed. The messages of accounts and hooks
+//! are never trimmed. The session layer slows these writers down instead, with [`write_delay_ms`].
+
+use chat_entry::{
+    history_share::{HistoryShare, ShardCapacity},
+    ids::fnv1a,
+};
+use serde::{Deserialize, Serialize};
+
+use super::writer_shares::{MIN_SHARD_BYTES, address_hash};
+use crate::{channels::ChannelShard, ids::AccountNumber, shared_map::SharedMap};
+
+/// Time constant of a volume's decay: a week. At the default share, a constant flood then needs 19 weeks to fill the
+/// storage.
+const DECAY_TIME_MS: u64 = 7 * 86_400_000;
+/// Minimum rate of the decay, as the time per byte. It removes the volumes of occasional writers within minutes.
+const MAX_MS_PER_DECAYED_BYTE: u64 = 1_000;
+/// Interval at which the decay is applied to the stored volumes.
+const DECAY_INTERVAL_MS: u64 = 60_000;
+
+/// Number of shares that all accounts at one address have together. One account therefore cannot slow down the others.
+const SHARES_PER_ADDRESS: u64 = 4;
+/// Number of direct conversations that a writer can start with one share of a shard. Each conversation takes memory,
+/// however large the storage is.
+const MAX_NEW_CONVERSATIONS_PER_SHARE: u64 = 10_000;
+/// Upper bound on the size of a shard's flood lanes. It limits the memory that their summaries take.
+const MAX_FLOOD_BYTES: u64 = 64 << 20;
+
+/// A writer that has a share of the room's capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CapacityWriter {
+    Account(AccountNumber),
+    /// All accounts at the address with this hash.
+    AccountsAt(u64),
+    /// All guests at the address with this hash.
+    GuestsAt(u64),
+    /// The hook with this hash of its sender prefix.
+    Hook(u64),
+}
+
+impl CapacityWriter {
+    /// Returns the writer for all accounts at the address in a `nick!user@host` prefix.
+    pub fn accounts_at(prefix: &str) -> Self {
+        Self::AccountsAt(address_hash(prefix))
+    }
+
+    /// Returns the writer for the hook that posts with `prefix`.
+    pub fn hook(prefix: &str) -> Self {
+        Self::Hook(fnv1a(prefix.as_bytes()))
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CapacityShares {
+    pub(super) capacity: ShardCapacity,
+    /// The volume of each writer in bytes, as of `decayed_at_ms`.
+    volumes: SharedMap<CapacityWriter, u64>,
+    decayed_at_ms: u64,
+}
+
+impl CapacityShares {
+    fn share_bytes(&self, share: HistoryShare) -> u64 {
+        share.of(self.capacity.0).max(MIN_SHARD_BYTES)
+    }
+
+    /// Returns the total size up to which flood lanes are retained.
+    pub(super) fn flood_reserve_bytes(&self, share: HistoryShare) -> u64 {
+        self.share_bytes(share).min(MAX_FLOOD_BYTES)
+    }
+
+    /// Returns the least volume that a message counts as if it starts a direct conversation.
+    pub(super) fn new_conversation_bytes(&self, share: HistoryShare) -> u64 {
+        self.share_bytes(share) / MAX_NEW_CONVERSATIONS_PER_SHARE
+    }
+
+    pub(super) fn charge(&mut self, writer: CapacityWriter, bytes: u64) {
+        let volume = self.volumes.get_or_default(&writer);
+        *volume = volume.saturating_add(bytes);
+    }
+
+    /// Adds a guest's message to the volume of the address in `prefix`. Returns `false`, and adds nothing, if the address
+    /// has used up its share.
+    pub(super) fn try_charge_guest(&mut self, prefix: &str, bytes: u64, share: HistoryShare) -> bool {
+        let share_bytes = self.share_bytes(share);
+        let volume = self.volumes.get_or_default(&CapacityWriter::GuestsAt(address_hash(prefix)));
+        let is_within_share = *volume < share_bytes;
+        if is_within_share {
+            *volume = volume.saturating_add(bytes);
+        }
+        is_within_share
+    }
+
+    pub(super) fn decay(&mut self, now_ms: u64) {
+        // After the clock was set back, the decay continues from the earlier time.
+        self.decayed_at_ms = self.decayed_at_ms.min(now_ms);
+        let elapsed_ms = now_ms - self.decayed_at_ms;
+        if elapsed_ms >= DECAY_INTERVAL_MS {
+            self.volumes.update_entries(|_, volume| *volume = decayed(*volume, elapsed_ms));
+            self.volumes.retain(|_, volume| *volume > 0);
+            self.decayed_at_ms = now_ms;
+        }
+    }
+
+    fn volume(&self, writer: CapacityWriter, now_ms: u64) -> u64 {
+        let elapsed_ms = now_ms.saturating_sub(self.decayed_at_ms);
+        self.volumes.get(&writer).map_or(0, |volume| decayed(*volume, elapsed_ms))
+    }
+}
+
+/// Returns what is left of `volume` after `elapsed_ms`. One linear step approximates the exponential decay.
+fn decayed(volume: u64, elapsed_ms: u64) -> u64 {
+    let decay = u128::from(volume) * u128::from(elapsed_ms) / u128::from(DECAY_TIME_MS);
+    let decay = u64::try_from(decay).unwrap_or(u64::MAX).max(elapsed_ms / MAX_MS_PER_DECAYED_BYTE);
+    volume.saturating_sub(decay)
+}
+
+/// Returns how long `writer` must wait before it adds a message to `target`, which is one of the room's `shards`.
+///
+/// Returns `None` if the writer is far from its share, or the room has no shares of its capacity. The result is 0 if the
+/// writer is close to its share. The share applies to the whole room, so a writer in a single channel can use all of it.
+pub fn write_delay_ms(
+    shards: &[ChannelShard],
+    target: &ChannelShard,
+    writer: CapacityWriter,
+    now_ms: u64,
+) -> Option<u64> {
+    let share_count = if matches!(writer, CapacityWriter::AccountsAt(_)) { SHARES_PER_ADDRESS } else { 1 };
+    let volume_and_share = |shard: &ChannelShard| {
+        let (shares, share) = shard.history.summaries()?.active_capacity_shares(shard.history_limits())?;
+        let volume = shares.volume(writer, now_ms.saturating_sub(shard.unconfirmed_jump_ms()));
+        Some((u128::from(volume), u128::from(shares.share_bytes(share)) * u128::from(share_count)))
+    };
+    // Most messages need only the first lookup.
+    volume_and_share(target).filter(|(volume, share)| 2 * volume >= *share)?;
+    let (volume, share) = (shards.iter().filter_map(volume_and_share))
+        .fold((0, 0), |(volume, share), next| (volume + next.0, share + next.1));
+    if 2 * volume < share {
+        return None;
+    }
+    let excess = volume.saturating_sub(share);
+    let delay_ms =
+        (excess * u128::from(DECAY_TIME_MS) / volume).min(excess * u128::from(MAX_MS_PER_DECAYED_BYTE));
+    u64::try_from(delay_ms).ok()
+}

@@ -1,0 +1,78 @@
+//! Writes defaults into the spec of a room whose feature level is held for a rollback.
+//!
+//! The operator of release 0.7.0 fills a missing field with its own default, which would shorten the room's history. The
+//! fields that this module adds mean the same to both releases. They stay when the hold ends, as the API server's
+//! defaults do.
+
+use api::{ChatRoom, names};
+use chat_features::{Feature, FeatureLevel};
+use contract::config::HistorySettings;
+use kube::{
+    Api, Client, ResourceExt,
+    api::{Patch, PatchParams},
+};
+use serde_json::{Map, Value, json};
+
+use super::validate::Defaults;
+use crate::kubernetes::{error::Error, write_counter::WriteCounter};
+
+/// The field manager of the added fields, until the second patch releases them.
+const FIELD_MANAGER: &str = "chatroom-operator-defaults";
+
+/// Returns the fields to merge into `spec.chat`, or `None` if the room needs none.
+fn missing_fields(room: &ChatRoom, defaults: &Defaults) -> Option<Value> {
+    let held_level = room.spec.node.feature_level.map(FeatureLevel).or(defaults.feature_level)?;
+    let log_level = room.status.as_ref().and_then(|status| status.feature_level).map(FeatureLevel);
+    if held_level.max(log_level.unwrap_or_default()).supports(Feature::UnlimitedHistory) {
+        return None;
+    }
+    let chat = &room.spec.chat;
+    let safe_defaults =
+        [("history", json!(chat.history), json!(HistorySettings::default().with_explicit_limits()))];
+    let mut missing = Map::new();
+    for (section, present, mut fields) in safe_defaults {
+        let unset = fields.as_object_mut()?;
+        unset.retain(|name, _| present.get(name).is_none());
+        if !unset.is_empty() {
+            missing.insert(section.to_owned(), fields);
+        }
+    }
+    (!missing.is_empty()).then_some(Value::Object(missing))
+}
+
+/// Adds the missing fields to the room's spec. Returns whether the room has changed since it was read, in which case
+/// another reconcile follows.
+pub(super) async fn write(
+    client: &Client,
+    write_counter: &WriteCounter,
+    room: &ChatRoom,
+    defaults: &Defaults,
+) -> Result<bool, Error> {
+    let Some(chat) = missing_fields(room, defaults) else { return Ok(false) };
+    let name = room.name_any();
+    let rooms = Api::<ChatRoom>::namespaced(client.clone(), &room.namespace().unwrap_or_default());
+    let params = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
+    let patch = async |body: Value| {
+        write_counter.count("ChatRoom");
+        match rooms.patch(&name, &params, &Patch::Merge(body)).await {
+            Ok(patched) => Ok(Some(patched)),
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(None),
+            Err(error) => Err(Error::write("ChatRoom", &name, error)),
+        }
+    };
+    let version = room.resource_version();
+    let Some(mut patched) =
+        patch(json!({"metadata": {"resourceVersion": version}, "spec": {"chat": chat}})).await?
+    else {
+        return Ok(true);
+    };
+    tracing::info!(room = names::room_key(room), %chat, "added defaults to spec.chat, so that a rollback keeps them");
+
+    // A field with an owner would conflict with a user's later server-side apply of another value.
+    let managers = patched.managed_fields_mut();
+    managers.retain(|entry| entry.manager.as_deref() != Some(FIELD_MANAGER));
+    let metadata =
+        json!({"managedFields": patched.managed_fields(), "resourceVersion": patched.resource_version()});
+    patch(json!({"metadata": metadata})).await?;
+    Ok(true)
+}

@@ -179,7 +179,7 @@ tcpRoute:
   listener: irc
 
 # Additional objects to create in the release's namespace, such as the BackendConfig in values-gke.yaml. They are
-# deleted with the release, so do not list the volumes of files or backups here.
+# deleted with the release, except for PersistentVolumeClaims.
 extraObjects: []
 
 metrics:

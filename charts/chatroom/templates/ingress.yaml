@@ -17,6 +17,10 @@ metadata:
   {{- $_ := set $defaults "nginx.ingress.kubernetes.io/proxy-body-size" "0" }}
   {{- $_ := set $defaults "nginx.ingress.kubernetes.io/proxy-request-buffering" "off" }}
   {{- end }}
+  {{- if .tls }}
+  {{- /* Traefik would also serve the room, and accept passwords, over plain HTTP. */}}
+  {{- $_ := set $defaults "traefik.ingress.kubernetes.io/router.tls" "true" }}
+  {{- end }}
   {{- with merge (deepCopy (.annotations | default dict)) $defaults }}
   annotations:
     {{- toYaml . | nindent 4 }}

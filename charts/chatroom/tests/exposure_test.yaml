@@ -23,7 +23,9 @@ tests:
         hosts: [chat.example.org]
         tls: [{secretName: chat-tls, hosts: [chat.example.org]}]
     asserts:
-      - equal: {path: metadata.annotations, value: {cert-manager.io/cluster-issuer: letsencrypt}}
+      - equal:
+          path: metadata.annotations
+          value: {cert-manager.io/cluster-issuer: letsencrypt, traefik.ingress.kubernetes.io/router.tls: "true"}
       - equal:
           path: spec
           value:

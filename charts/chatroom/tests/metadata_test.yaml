@@ -33,3 +33,13 @@ tests:
         template: extra-objects.yaml
       - notExists: {path: spec.extraObjects}
         template: chatroom.yaml
+
+  - it: keeps an additional PersistentVolumeClaim when the release is deleted
+    set:
+      extraObjects:
+        - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: backups}}
+    asserts:
+      - equal:
+          path: metadata.annotations
+          value: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false"}
+        template: extra-objects.yaml

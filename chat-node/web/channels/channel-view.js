@@ -47,6 +47,7 @@ export class ChannelView {
     byId('open-channel').addEventListener('click', () => {
       setError('channel-error', '');
       this.#setLockedOut([]);
+      showPublicConfirmation(false);
       this.#dialog.showModal();
     });
     byId('temporary-dismiss').addEventListener('click', () => {
@@ -62,7 +63,20 @@ export class ChannelView {
         else openSignIn();
       });
     }
-    for (const { id, modes } of MODE_CHECKBOXES) byId(id).addEventListener('change', () => this.#changeModes(id, modes));
+    for (const { id, modes } of MODE_CHECKBOXES) {
+      const checkbox = fieldById(id);
+      checkbox.addEventListener('change', () => {
+        if (checkbox.checked || modes !== PRIVATE_MODES) return this.#changeModes(id, modes);
+        checkbox.checked = true;
+        showPublicConfirmation(true);
+      });
+    }
+    byId('make-public').addEventListener('click', () => {
+      showPublicConfirmation(false);
+      fieldById('channel-private').checked = false;
+      byId('channel-private').focus();
+      this.#changeModes('channel-private', PRIVATE_MODES);
+    });
     byId('locked-out-invite').addEventListener('click', () => this.#inviteLockedOut());
   }
 
@@ -154,6 +168,15 @@ function describeAccess({ isInviteOnly, isSecret }) {
   if (isInviteOnly) return 'Only invited people can join, but everybody can see its topic and people.';
   if (isSecret) return 'It is not listed, but people who know its name need no invitation.';
   return 'It is public now. A private channel needs an invitation, and hides its topic and people. Those who are here stay.';
+}
+
+/**
+ * Shows or hides the question that precedes making a private channel public.
+ * @param {boolean} isShown
+ */
+function showPublicConfirmation(isShown) {
+  byId('make-public-text').hidden = !isShown;
+  byId('make-public').hidden = !isShown;
 }
 
 /** @param {ChannelInfo} info */

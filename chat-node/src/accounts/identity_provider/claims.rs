@@ -7,6 +7,9 @@ use chat_state::{access::SignInRules, command::Fact};
 use contract::sign_in_rules::{EMAIL_VERIFIED_CLAIMS, email_domain};
 use serde_json::{Map, Value};
 
+/// The two spellings of the `iss` claim in Google's tokens.
+const GOOGLE_ISSUERS: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"];
+
 /// The claims of a verified ID token, merged with any claims from the UserInfo endpoint.
 pub(super) struct Claims {
     pub(super) subject: String,
@@ -59,6 +62,13 @@ impl Claims {
         Ok(())
     }
 
+    /// Returns whether the user has a Google account that belongs to no organisation.
+    ///
+    /// Such an account can have a verified address in any domain, and keeps it after its owner has lost that mailbox.
+    fn is_private_google_account(&self) -> bool {
+        self.text("iss").is_some_and(|issuer| GOOGLE_ISSUERS.contains(&issuer)) && self.text("hd").is_none()
+    }
+
     /// Hashes the user's claims into [`Fact`]s, which the sign-in rules are matched against.
     ///
     /// Facts that no rule refers to are omitted. The exception is the email address, which is always included so that a
@@ -68,12 +78,15 @@ impl Claims {
         if let Some((email, domain)) =
             self.text("email").and_then(|email| Some((email, email_domain(email)?)))
         {
-            facts.extend([UserAttribute::Email(email).to_fact(), UserAttribute::Domain(domain).to_fact()]);
+            facts.insert(UserAttribute::Email(email).to_fact());
             facts.extend(
                 (self.is_email_verified() == Some(true)).then(|| UserAttribute::VerifiedEmail.to_fact()),
             );
-            let wildcard_domains = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
-            others.extend(wildcard_domains.map(|pattern| UserAttribute::Domain(&pattern).to_fact()));
+            if !self.is_private_google_account() {
+                facts.insert(UserAttribute::Domain(domain).to_fact());
+                let wildcard_domains = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
+                others.extend(wildcard_domains.map(|pattern| UserAttribute::Domain(&pattern).to_fact()));
+            }
         }
         for name in &rules.claim_names {
             others.extend(
@@ -109,6 +122,16 @@ mod tests {
             format!("accounts: {{oidc: {{issuer: 'https://a.example', clientId: c, allow: [{rule}]}}}}");
         let rules = chat_session::compile_sign_in_rules(&serde_yaml::from_str(&text).unwrap());
         rules.admits(&claims.facts(&rules))
+    }
+
+    #[test]
+    fn a_domain_rule_does_not_match_a_private_google_account() {
+        let mut token =
+            json!({"iss": "https://accounts.google.com", "email": "ann@kiosk.org", "email_verified": true});
+        assert!(!matches_rule("{domains: [kiosk.org]}", &claims(&token)));
+        assert!(matches_rule("{emails: [ann@kiosk.org]}", &claims(&token)));
+        token["hd"] = "kiosk.org".into();
+        assert!(matches_rule("{domains: [kiosk.org]}", &claims(&token)));
     }
 
     #[test]

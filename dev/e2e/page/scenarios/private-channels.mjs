@@ -46,6 +46,10 @@ export async function play(world) {
   await phone.page.tap('#open-people');
   await phone.page.tap('#open-channel');
   await phone.page.tap('#channel-private');
+  await isInView(phone, '#make-public');
+  await review(world, phone, 'make-public');
+  assert.doesNotMatch(await lookAround(), /merger/);
+  await phone.page.tap('#make-public');
   await ada.isTold('ada made the channel public');
   assert.match(await lookAround(), /merger/);
 

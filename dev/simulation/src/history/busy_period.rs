@@ -1,7 +1,7 @@
 //! Scripted phases of a run that deletes history. Under random faults, clients write too little to exceed a
 //! share of history, and conversations rarely end.
 
-use chat_features::Feature;
+use chat_features::{Feature, FeatureLevel};
 use chat_state::{deletions::HistoryLimits, settings::Settings};
 
 use super::faults::{LONG_MAX_AGE_MS, MAX_BYTES_CHOICES};
@@ -38,7 +38,7 @@ impl World {
     /// Restores the default history limits, lets the clients write without faults, and waits until the room has
     /// settled.
     pub(crate) fn refill_history(&mut self) -> Result<(), Violation> {
-        self.set_history_limits(HistoryLimits::from_settings(&Settings::default()));
+        self.set_history_limits(HistoryLimits::from_settings(&Settings::default(), FeatureLevel::SUPPORTED));
         self.write_until_message_count(self.reference.history.all_messages().count() + REFILL_MESSAGES)?;
         self.activity = Activity::RetriesOnly;
         self.run_until(|world| world.is_settled())
@@ -57,7 +57,7 @@ impl World {
     /// channels and their direct conversations. All clients must be connected.
     pub(crate) fn end_conversations(&mut self) -> Result<(), Violation> {
         // With a low `maxAge`, all text would expire before the purge is checked, whatever had removed it.
-        self.set_history_limits(HistoryLimits::from_settings(&Settings::default()));
+        self.set_history_limits(HistoryLimits::from_settings(&Settings::default(), FeatureLevel::SUPPORTED));
         for number in 0..self.clients.len() {
             let recipient = self.clients[(number + 1) % self.clients.len()].view.nick.clone();
             self.clients[number].send_message(&recipient, &mut self.env);

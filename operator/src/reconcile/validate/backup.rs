@@ -88,7 +88,19 @@ pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &
         }
         if let Some(source) = &restore.private_key_from {
             check_private_key_secret(&source.secret_key_ref.name, chat_room, defaults, errors);
+            check_encryption_continues(chat_room, errors);
         }
+    }
+}
+
+/// Checks that a room that is restored from encrypted backups does not start to write unencrypted ones.
+fn check_encryption_continues(chat_room: &ChatRoom, errors: &mut ValidationErrors) {
+    let has_backups = chat_room.status.as_ref().is_some_and(|status| status.last_backup.is_some());
+    if !has_backups && chat_room.spec.backup.as_ref().is_some_and(|backup| backup.encryption.is_none()) {
+        let problem = "is missing, although the room is restored from encrypted backups: set recipients to the public key, \
+                       which `age-keygen -y KEY_FILE` prints. To store unencrypted backups, omit spec.backup until you \
+                       have removed spec.restore from the restored room";
+        errors.add("spec.backup.encryption", problem.to_owned());
     }
 }
 

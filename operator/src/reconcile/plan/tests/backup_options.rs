@@ -80,6 +80,13 @@ fn only_the_pod_of_the_restore_gets_the_private_key() {
     );
 
     set_restore(&mut model, from("vault"));
+    assert!(
+        condition(&model, STALLED).contains("spec.backup.encryption"),
+        "the new backups would be readable"
+    );
+
+    model.edit(|spec| spec.backup = None);
+    model.settle();
     let job = restore_job(&model);
     assert!(has_flag(&job, "--private-key-file="));
     let volumes = job["template"]["spec"]["volumes"].as_array().unwrap();

@@ -88,6 +88,8 @@ const STANDARD_REPLIES = {
     'This message is too old for the server to tell whether it arrived. Check above before you send it again.',
   ID_REUSED: 'The server already has another message with this number. Send it again.',
   FILE_DELETED: 'This message was not sent, because the server has deleted its file. Attach the file to a new message.',
+  'PRIVMSG QUOTA_EXCEEDED':
+    'This message was not sent, because your account or address has written its share of the server’s storage. Try again later.',
   INVALID_UTF8: 'The text was rejected because it is not valid UTF-8.',
   INVALID_TARGET: 'The server cannot send messages to this name. Check the spelling, or join the channel first.',
   INVALID_TOKEN: 'Your previous session has ended. You are being signed in again.',

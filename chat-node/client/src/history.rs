@@ -22,18 +22,33 @@ pub async fn read_all(address: SocketAddr, channel: &str, nick: &str) -> Result<
     read(address, channel, nick, usize::MAX).await
 }
 
+/// Connects as `nick` and returns at least the latest `count` messages of the channel's history, oldest message first.
+pub async fn read_latest(
+    address: SocketAddr,
+    channel: &str,
+    nick: &str,
+    count: usize,
+) -> Result<Vec<SeenMessage>> {
+    read(address, channel, nick, count).await
+}
+
 /// Connects as `nick` and returns the latest page of the channel's history, oldest message first.
 pub async fn read_latest_page(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
     read(address, channel, nick, 1).await
 }
 
-async fn read(address: SocketAddr, channel: &str, nick: &str, max_pages: usize) -> Result<Vec<SeenMessage>> {
+async fn read(
+    address: SocketAddr,
+    channel: &str,
+    nick: &str,
+    min_messages: usize,
+) -> Result<Vec<SeenMessage>> {
     let capabilities = "message-tags server-time batch draft/chathistory";
     let mut connection = Connection::open_and_register(address, nick, capabilities, TIMEOUT).await?;
     connection.join(channel, TIMEOUT).await?;
     let mut pages: Vec<Vec<SeenMessage>> = Vec::new();
     let mut before = "*".to_owned();
-    while pages.len() < max_pages {
+    while pages.iter().map(Vec::len).sum::<usize>() < min_messages {
         let request = match &*before {
             "*" => format!("CHATHISTORY LATEST {channel} * {PAGE_SIZE}"),
             msgid => format!("CHATHISTORY BEFORE {channel} msgid={msgid} {PAGE_SIZE}"),

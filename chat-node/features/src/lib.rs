@@ -223,7 +223,7 @@ features! {
     /// History [without a limit](../data/history.md) of age or count. Lower levels stop at ten years, and at ten million
     /// messages in a conversation.
     UnlimitedHistory = 9,
-    /// A flood [cannot fill the storage](limits.md#floods-without-a-size-limit) of a room without `maxBytes`.
+    /// Without `maxBytes`, a flood gets only a [share of the storage](limits.md#floods-without-a-size-limit).
     CapacityShares = 9,
 }
 

@@ -141,7 +141,7 @@ pub struct Restore {
     pub private_key_from: Option<SecretSource>,
 
     /// CPU, memory and ephemeral storage of the restore pod. Defaults to the limits of a chat node. Replaying a log
-    /// archive needs up to twice `chat.history.maxBytes` of `ephemeral-storage`.
+    /// archive needs up to twice the size of the replayed messages as `ephemeral-storage`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }

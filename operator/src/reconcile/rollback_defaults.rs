@@ -61,18 +61,21 @@ pub(super) async fn write(
         }
     };
     let version = room.resource_version();
-    let Some(mut patched) =
-        patch(json!({"metadata": {"resourceVersion": version}, "spec": {"chat": chat}})).await?
-    else {
-        return Ok(true);
-    };
-    tracing::info!(room = names::room_key(room), %chat, "added defaults to spec.chat, so that a rollback keeps them");
-
+    let mut current =
+        patch(json!({"metadata": {"resourceVersion": version}, "spec": {"chat": chat}})).await?;
+    if current.is_some() {
+        tracing::info!(room = names::room_key(room), %chat, "added defaults to spec.chat, so that a rollback keeps them");
+    }
     // A field with an owner would conflict with a user's later server-side apply of another value.
-    let managers = patched.managed_fields_mut();
-    managers.retain(|entry| entry.manager.as_deref() != Some(FIELD_MANAGER));
-    let metadata =
-        json!({"managedFields": patched.managed_fields(), "resourceVersion": patched.resource_version()});
-    patch(json!({"metadata": metadata})).await?;
+    while let Some(mut room) = current {
+        room.managed_fields_mut().retain(|entry| entry.manager.as_deref() != Some(FIELD_MANAGER));
+        let metadata =
+            json!({"managedFields": room.managed_fields(), "resourceVersion": room.resource_version()});
+        if patch(json!({"metadata": metadata})).await?.is_some() {
+            break;
+        }
+        // An empty patch reads the room, which the operator may not get.
+        current = patch(json!({})).await?;
+    }
     Ok(true)
 }

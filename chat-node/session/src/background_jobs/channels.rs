@@ -10,6 +10,7 @@ use chat_state::{
     history_share::{HistoryShare, ShardCapacity},
     ids::Incarnation,
 };
+use contract::storage::StorageUsage;
 
 use crate::{
     background_jobs::requests::{Job, JobRequests},
@@ -70,13 +71,16 @@ pub(super) fn set_history_share(room: &RoomView, share: HistoryShare, job_reques
     }
 }
 
-/// Proposes each channel shard's part of the storage's capacity, from which the shard derives the shares of its writers.
+/// Returns the capacity of the room's storage, or an assumption if a store reports none.
+pub(super) fn storage_capacity_bytes(usage: StorageUsage) -> u64 {
+    usage.capacity_bytes.unwrap_or(MIN_ASSUMED_CAPACITY_BYTES.max(usage.used_bytes.saturating_mul(2)))
+}
+
+/// Proposes each channel shard's part of `capacity_bytes`, from which the shard derives the shares of its writers.
 ///
-/// The capacity of a shared disk changes all the time, so a difference of less than an eighth is ignored.
-pub(super) fn set_shard_capacity(room: &RoomView, job_requests: &mut JobRequests<'_>) {
-    let Some(usage) = room.storage_usage else { return };
-    let assumed_bytes = MIN_ASSUMED_CAPACITY_BYTES.max(usage.used_bytes.saturating_mul(2));
-    let bytes = usage.capacity_bytes.unwrap_or(assumed_bytes) / u64::from(room.config.shards);
+/// The nodes' disks can differ slightly, so a difference of less than an eighth is ignored.
+pub(super) fn set_shard_capacity(room: &RoomView, capacity_bytes: u64, job_requests: &mut JobRequests<'_>) {
+    let bytes = capacity_bytes / u64::from(room.config.shards);
     for shard in room.replicas.channels() {
         if shard.capacity().is_some_and(|present| present.0.abs_diff(bytes) > present.0 / 8) {
             let command = Command::Common(CommonCommand::SetShardCapacity(ShardCapacity(bytes)));

@@ -51,7 +51,10 @@ use chat_state::{
 use crate::{
     background_jobs::{
         access_policy::{OutdatedRevisionWarning, propose_access_policy},
-        channels::{drop_ended_incarnations, set_declared_modes, set_history_share, set_shard_capacity},
+        channels::{
+            drop_ended_incarnations, set_declared_modes, set_history_share, set_shard_capacity,
+            storage_capacity_bytes,
+        },
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
         memory_shortage::report_memory_shortage,
@@ -110,6 +113,9 @@ pub struct BackgroundJobs {
     max_level: FeatureLevel,
     replay_budget: ReplayBudget,
     history_share: HistoryShare,
+    /// The highest capacity that the storage has had since the node started. Another process that fills a shared disk for
+    /// a while must not turn ordinary messages into a flood.
+    peak_capacity_bytes: Option<u64>,
     forced_snapshot_interval_ms: u64,
     leadership: Leadership,
     /// The node incarnations (process runs) that have sent at least one heartbeat.
@@ -189,6 +195,7 @@ impl BackgroundJobs {
             max_level: FeatureLevel::SUPPORTED,
             replay_budget: ReplayBudget::FULL,
             history_share: HistoryShare::INITIAL,
+            peak_capacity_bytes: None,
             forced_snapshot_interval_ms: DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS,
             leadership: Leadership::SINGLE_NODE,
             ever_alive: BTreeSet::new(),
@@ -371,6 +378,8 @@ impl BackgroundJobs {
         }
         announce_incarnation(room, incarnation, &mut job_requests);
         self.revocations.run(room, self.leadership.is_leader, &mut job_requests);
+        self.peak_capacity_bytes =
+            self.peak_capacity_bytes.max(room.storage_usage.map(storage_capacity_bytes));
         if self.leadership.is_leader {
             self.run_leader_jobs(room, incarnation, is_initialized, &mut job_requests);
             self.remove_blocked_closing_users(room, &mut job_requests);
@@ -492,7 +501,9 @@ impl BackgroundJobs {
             set_declared_modes(room, shard, job_requests);
         }
         set_replay_budget(room, self.replay_budget, job_requests);
-        set_shard_capacity(room, job_requests);
+        if let Some(bytes) = self.peak_capacity_bytes {
+            set_shard_capacity(room, bytes, job_requests);
+        }
         if self.revision == SettingsRevision::Automatic
             || self.settings.revision >= directory.settings().revision
         {

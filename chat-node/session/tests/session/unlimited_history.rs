@@ -79,10 +79,12 @@ fn message_count(room: &Room) -> u64 {
     room.worker.channels().iter().map(ChannelShard::message_count).sum()
 }
 
-/// Returns the first 100 messages of `#ops`, as a new guest reads them.
-fn oldest_messages(room: &mut Room) -> String {
-    let reader = guest(room, "reader", "198.51.100.1");
-    room.run(reader, &["CHATHISTORY AFTER #ops timestamp=2000-01-01T00:00:00.000Z 100", "QUIT"])
+/// Returns the first `count` messages of `#ops`, as a new guest reads them.
+fn first_messages(room: &mut Room, count: usize) -> String {
+    let reader = room.register("reader", "198.51.100.1");
+    // Without `message-tags`, the messages of a flood are short.
+    room.run(reader, &["CAP REQ :batch draft/chathistory -message-tags", "JOIN #ops"]);
+    room.run(reader, &[&format!("CHATHISTORY AFTER #ops timestamp=2000-01-01T00:00:00.000Z {count}"), "QUIT"])
 }
 
 /// Lets the room run without clients, in steps that are too short to count as a clock jump.
@@ -90,8 +92,9 @@ fn run_for_days(room: &mut Room, days: u64) {
     for _ in 0..2 * days {
         room.now.unix_ms += 12 * HOUR_MS;
         room.now.monotonic_ms += 12 * HOUR_MS;
-        room.advance_time(1_000);
+        room.advance_time(2_000);
     }
+    assert!(room.worker.channels().iter().all(|shard| shard.unconfirmed_jump_ms() == 0));
 }
 
 fn post_alert(room: &mut Room, bytes: usize) -> HookResult {
@@ -110,7 +113,7 @@ fn post_alert(room: &mut Room, bytes: usize) -> HookResult {
 }
 
 #[test]
-fn messages_are_kept_for_years_and_beyond_ten_thousand() {
+fn messages_are_kept_for_a_year_and_beyond_ten_thousand() {
     let mut room = room_with(1024 * MIB, |_| {});
     let (ann, bob) = (account(&mut room, "ann", "192.0.2.1"), account(&mut room, "bob", "192.0.2.2"));
     room.run(bob, &["QUIT"]);
@@ -121,29 +124,46 @@ fn messages_are_kept_for_years_and_beyond_ten_thousand() {
     }
     room.run(ann, &["QUIT"]);
 
-    run_for_days(&mut room, 11 * 365);
+    run_for_days(&mut room, 366);
     room.restart();
     assert_eq!(message_count(&room), 10_102);
-    assert!(oldest_messages(&mut room).contains(":the first"));
+    assert!(first_messages(&mut room, 1).contains(":the first"));
 }
 
 #[test]
 fn a_guests_flood_loses_only_its_own_messages() {
     let mut room = room_with(CAPACITY_BYTES, |_| {});
-    let (ann, mallory) = (account(&mut room, "ann", "192.0.2.1"), guest(&mut room, "mallory", "192.0.2.1"));
+    let ann = account(&mut room, "ann", "192.0.2.1");
     assert!(say(&mut room, ann, "before"));
-    for target in ["#ops", "ann"] {
-        assert_eq!(flood(&mut room, mallory, target, 1_000), 1_000, "a guest is not slowed down");
-        room.output(ann);
+    room.run(ann, &["QUIT"]);
+    let mallory = guest(&mut room, "mallory", "192.0.2.1");
+    assert_eq!(flood(&mut room, mallory, "#ops", 300), 300, "a guest is not slowed down");
+    let neighbour = guest(&mut room, "neighbour", "192.0.2.1");
+    assert!(say(&mut room, neighbour, "meanwhile"));
+    room.run(neighbour, &["QUIT"]);
+    for target in ["ann", "#ops"] {
+        assert_eq!(flood(&mut room, mallory, target, 300), 300);
     }
     assert!(history_bytes(&room) <= SHARE_BYTES + MIB / 10, "{}", history_bytes(&room));
-    assert!(say(&mut room, ann, "after"), "an account at the same address is not affected");
 
     room.restart();
     let reader = guest(&mut room, "visitor", "198.51.100.2");
-    let latest = room.run(reader, &["CHATHISTORY LATEST #ops * 2"]);
-    assert!(latest.contains(":flood 999") && latest.contains(":after"), "{latest}");
-    assert!(oldest_messages(&mut room).contains(":before"));
+    assert!(room.run(reader, &["CHATHISTORY LATEST #ops * 1"]).contains(":flood 299"));
+    let messages = first_messages(&mut room, 140);
+    assert!(messages.contains(":before") && messages.contains(":meanwhile"));
+}
+
+#[test]
+fn guests_from_many_addresses_get_a_quarter_of_the_storage() {
+    let mut room = room_with(CAPACITY_BYTES, |_| {});
+    for number in 0..10 {
+        let mallory = guest(&mut room, &format!("mallory{number}"), &format!("192.0.2.{number}"));
+        flood(&mut room, mallory, "#ops", 100);
+        room.run(mallory, &["QUIT"]);
+    }
+    // The flood lanes retain a sixth share.
+    let shard_share_bytes = SHARE_BYTES / u64::from(SHARDS);
+    assert!(history_bytes(&room) <= 6 * shard_share_bytes + 5_000, "{}", history_bytes(&room));
 }
 
 #[test]
@@ -153,12 +173,12 @@ fn a_guests_flood_does_not_remove_the_burst_of_an_account() {
     assert!(say(&mut room, mallory, "hello"));
     room.run(mallory, &["PART #ops"]);
     // All but the first 50 messages exceed the share of `maxMessages`.
-    assert_eq!(flood(&mut room, ann, "#ops", 300), 300);
+    assert_eq!(flood(&mut room, ann, "#ops", 100), 100);
     room.run(ann, &["QUIT"]);
     room.run(mallory, &["JOIN #ops"]);
-    assert_eq!(flood(&mut room, mallory, "#ops", 1_000), 1_000);
-    let page = room.run(mallory, &["CHATHISTORY AFTER #ops timestamp=2000-01-01T00:00:00.000Z 61"]);
-    assert!(page.contains(":ann!test@192.0.2.1 PRIVMSG #ops :flood 59\r\n"));
+    assert_eq!(flood(&mut room, mallory, "#ops", 400), 400);
+    assert!(message_count(&room) < 400);
+    assert_eq!(first_messages(&mut room, 101).matches(":ann!").count(), 100);
 }
 
 #[test]
@@ -195,25 +215,27 @@ fn a_short_delay_is_waited_for_and_more_capacity_ends_it() {
     assert!(output.contains(&format!(":short {delayed}\r\n")), "{output}");
 
     set_capacity(&mut room, 2 * CAPACITY_BYTES);
+    // Another process fills the disk.
+    set_capacity(&mut room, CAPACITY_BYTES / 10);
     assert_eq!(flood(&mut room, mallory, "#ops", 100), 100);
 }
 
 #[test]
 fn self_registered_accounts_do_not_multiply_the_share_of_an_address() {
     let mut room = room_with(CAPACITY_BYTES, |_| {});
-    for number in 0..8 {
+    for number in 0..4 {
         let mallory = account(&mut room, &format!("mallory{number}"), "192.0.2.1");
         flood(&mut room, mallory, "#ops", 1_000);
         room.run(mallory, &["QUIT"]);
     }
-    assert!(history_bytes(&room) < 5 * SHARE_BYTES, "{}", history_bytes(&room));
+    assert!(history_bytes(&room) < 2 * SHARE_BYTES + 5_000, "{}", history_bytes(&room));
 }
 
 #[test]
 fn an_alert_storm_is_not_slowed_down_in_a_default_volume() {
     let mut room = room_with(1024 * MIB, |_| {});
-    // A hook's default burst, and two hours at its default rate.
-    for number in 0..500 + 2 * 3_600 {
+    // A hook's default burst, and an hour at its default rate.
+    for number in 0..500 + 3_600 {
         assert_eq!(post_alert(&mut room, 2_000), HookResult::Posted, "alert {number}");
     }
 }

@@ -13,7 +13,10 @@ use chat_state::{
     deletions::{Deletion, DeletionTarget},
     history_share::HistoryShare,
     ids::{AccountNumber, ChannelId, Incarnation, PersonId, ShardId},
-    settings::{DeclaredChannel, ResourceBounds, Settings},
+    settings::{
+        DeclaredChannel, MIN_UNLIMITED_SHARD_BYTES, ResourceBounds, Settings, UNLIMITED_AGE_MS,
+        UNLIMITED_MESSAGES,
+    },
 };
 
 use crate::room::{
@@ -440,4 +443,22 @@ fn evicted_text_leaves_a_long_replay_buffer_and_leaves_a_gap() {
     let state = String::from_utf8_lossy(&team.room.one().encode_state()).into_owned();
     assert!(!state.contains("evicted-text") && state.contains("kept-text"));
     assert!(team.room.one().last_evicted_in_channel(team.ops).is_some());
+}
+
+#[test]
+fn the_highest_age_is_no_limit() {
+    for (max_age_ms, retained) in [(UNLIMITED_AGE_MS, 1), (UNLIMITED_AGE_MS - 1_000, 0)] {
+        let mut team = Team::new(UNLIMITED_MESSAGES, MIN_UNLIMITED_SHARD_BYTES);
+        let settings = Settings { revision: 2, history_max_age_ms: max_age_ms, ..team.settings.clone() };
+        team.room.settings(team.node, &settings);
+        let [ann, _] = team.with_ann_and_bob();
+        team.say(ann, "the first");
+        let restored = StoredMessages::default().restart(team.room.one());
+        assert_eq!(restored.encode_state(), team.room.one().encode_state());
+        for _ in 0..11 * 365 {
+            team.room.now_ms += 24 * HOUR_MS;
+            team.room.propose_as_node(team.node, SHARD, Command::Common(CommonCommand::ForceSnapshot));
+        }
+        assert_eq!(team.room.texts(team.ops).len(), retained);
+    }
 }

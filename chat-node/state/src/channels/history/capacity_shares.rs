@@ -14,18 +14,24 @@ use chat_entry::{
 use serde::{Deserialize, Serialize};
 
 use super::writer_shares::{MIN_SHARD_BYTES, address_hash};
-use crate::{channels::ChannelShard, ids::AccountNumber, shared_map::SharedMap};
+use crate::{
+    channels::ChannelShard,
+    ids::{AccountNumber, UserId},
+    shared_map::SharedMap,
+};
 
-/// Time constant of a volume's decay: a week. At the default share, a constant flood then needs 19 weeks to fill the
-/// storage.
+/// Time constant of a volume's decay: a week. At the default share, one writer then needs 19 weeks to fill the storage.
 const DECAY_TIME_MS: u64 = 7 * 86_400_000;
 /// Minimum rate of the decay, as the time per byte. It removes the volumes of occasional writers within minutes.
 const MAX_MS_PER_DECAYED_BYTE: u64 = 1_000;
 /// Interval at which the decay is applied to the stored volumes.
 const DECAY_INTERVAL_MS: u64 = 60_000;
 
-/// Number of shares that all accounts at one address have together. One account therefore cannot slow down the others.
-const SHARES_PER_ADDRESS: u64 = 4;
+/// Number of shares that the accounts at one address have together, and likewise its guests. One flooder therefore does
+/// not affect the others.
+const SHARES_PER_ADDRESS: u64 = 2;
+/// Number of shares that all guests have together, however many addresses they use.
+const SHARES_OF_ALL_GUESTS: u64 = 5;
 /// Number of direct conversations that a writer can start with one share of a shard. Each conversation takes memory,
 /// however large the storage is.
 const MAX_NEW_CONVERSATIONS_PER_SHARE: u64 = 10_000;
@@ -38,8 +44,10 @@ pub enum CapacityWriter {
     Account(AccountNumber),
     /// All accounts at the address with this hash.
     AccountsAt(u64),
+    Guest(UserId),
     /// All guests at the address with this hash.
     GuestsAt(u64),
+    AllGuests,
     /// The hook with this hash of its sender prefix.
     Hook(u64),
 }
@@ -53,6 +61,14 @@ impl CapacityWriter {
     /// Returns the writer for the hook that posts with `prefix`.
     pub fn hook(prefix: &str) -> Self {
         Self::Hook(fnv1a(prefix.as_bytes()))
+    }
+
+    fn share_count(self) -> u64 {
+        match self {
+            Self::Account(_) | Self::Guest(_) | Self::Hook(_) => 1,
+            Self::AccountsAt(_) | Self::GuestsAt(_) => SHARES_PER_ADDRESS,
+            Self::AllGuests => SHARES_OF_ALL_GUESTS,
+        }
     }
 }
 
@@ -84,16 +100,32 @@ impl CapacityShares {
         *volume = volume.saturating_add(bytes);
     }
 
-    /// Adds a guest's message to the volume of the address in `prefix`. Returns `false`, and adds nothing, if the address
-    /// has used up its share.
-    pub(super) fn try_charge_guest(&mut self, prefix: &str, bytes: u64, share: HistoryShare) -> bool {
+    /// Adds a message to the volumes of `guest`, of the address in `prefix`, and of all guests. Returns `false`, and adds
+    /// nothing, if one of them has used up its shares.
+    pub(super) fn try_charge_guest(
+        &mut self,
+        guest: UserId,
+        prefix: &str,
+        bytes: u64,
+        share: HistoryShare,
+    ) -> bool {
+        let writers = [
+            CapacityWriter::Guest(guest),
+            CapacityWriter::GuestsAt(address_hash(prefix)),
+            CapacityWriter::AllGuests,
+        ];
         let share_bytes = self.share_bytes(share);
-        let volume = self.volumes.get_or_default(&CapacityWriter::GuestsAt(address_hash(prefix)));
-        let is_within_share = *volume < share_bytes;
-        if is_within_share {
-            *volume = volume.saturating_add(bytes);
+        let is_within_shares = writers.iter().all(|writer| {
+            self.volumes
+                .get(writer)
+                .is_none_or(|volume| *volume < share_bytes.saturating_mul(writer.share_count()))
+        });
+        if is_within_shares {
+            for writer in writers {
+                self.charge(writer, bytes);
+            }
         }
-        is_within_share
+        is_within_shares
     }
 
     pub(super) fn decay(&mut self, now_ms: u64) {
@@ -130,11 +162,10 @@ pub fn write_delay_ms(
     writer: CapacityWriter,
     now_ms: u64,
 ) -> Option<u64> {
-    let share_count = if matches!(writer, CapacityWriter::AccountsAt(_)) { SHARES_PER_ADDRESS } else { 1 };
     let volume_and_share = |shard: &ChannelShard| {
         let (shares, share) = shard.history.summaries()?.active_capacity_shares(shard.history_limits())?;
         let volume = shares.volume(writer, now_ms.saturating_sub(shard.unconfirmed_jump_ms()));
-        Some((u128::from(volume), u128::from(shares.share_bytes(share)) * u128::from(share_count)))
+        Some((u128::from(volume), u128::from(shares.share_bytes(share)) * u128::from(writer.share_count())))
     };
     // Most messages need only the first lookup.
     volume_and_share(target).filter(|(volume, share)| 2 * volume >= *share)?;

@@ -145,7 +145,7 @@ impl Summaries {
         let Some(shares) = &mut self.capacity_shares else { return false };
         match new.author {
             PersonId::Guest(UserId::HOOK) => shares.charge(CapacityWriter::hook(prefix), bytes),
-            PersonId::Guest(_) => return !shares.try_charge_guest(prefix, bytes, share),
+            PersonId::Guest(guest) => return !shares.try_charge_guest(guest, prefix, bytes, share),
             PersonId::Account(account) => {
                 shares.charge(CapacityWriter::Account(account), bytes);
                 shares.charge(CapacityWriter::accounts_at(prefix), bytes);

@@ -22,8 +22,8 @@ const DELIVERY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for reading a channel's history for the final message check.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(20);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of messages that a channel's history is guaranteed to retain. Older messages may be dropped.
-const MIN_RETAINED_MESSAGES: usize = 10_000;
+/// Number of a channel's latest messages that the final check reads from its history.
+const CHECKED_HISTORY_MESSAGES: usize = 10_000;
 
 pub(super) struct Channel {
     name: String,
@@ -161,7 +161,7 @@ impl Channel {
         }
         let mut violations = Vec::new();
         if let Some(history) = history.as_deref().filter(|_| !writer.acknowledged.is_empty()) {
-            faults.check_history(writer, history, MIN_RETAINED_MESSAGES);
+            faults.check_history(writer, history, CHECKED_HISTORY_MESSAGES);
             violations = check_consistency(&records, history);
         }
         violations.splice(..0, describe_faults(&self.name, &faults));
@@ -203,7 +203,9 @@ impl Channel {
         let read = async {
             loop {
                 if let Some(endpoint) = endpoints.next()
-                    && let Ok(history) = history::read_all(endpoint.address, &self.name, &nick).await
+                    && let Ok(history) =
+                        history::read_latest(endpoint.address, &self.name, &nick, CHECKED_HISTORY_MESSAGES)
+                            .await
                 {
                     return history;
                 }
@@ -257,5 +259,5 @@ fn check_consistency(records: &[ClientRecord], history: &[SeenMessage]) -> Vec<S
         Some(record)
     };
     let records = records.iter().filter_map(complete).collect();
-    checkers::check(&checkers::without_evicted_messages(records, history, MIN_RETAINED_MESSAGES), history)
+    checkers::check(&checkers::without_evicted_messages(records, history, CHECKED_HISTORY_MESSAGES), history)
 }

@@ -49,8 +49,6 @@ chat:
     registeredChannelsPerAccount: 500
   accounts:
     secretName: team-accounts     # one key per user; for single sign-on, see docs/chat/sso.md
-    required: true
-    registration: Closed
     operators: [ann]
   hooks:                          # each token is in the Secret team-hooks, under the hook's name
     - {name: alertmanager, channel: "#alerts"}

@@ -75,9 +75,9 @@ chat:
   # accounts:
   #   secretName: lounge-accounts  # Secret with the names and passwords of accounts you manage
   #   operators: [ann]             # accounts that may moderate every channel
-  #   registration: Open           # Closed: users cannot register their own accounts
-  #   required: false              # true: clients need an account to connect
-  #   guests: everybody            # with required: true, this account's password admits guests
+  #   required: true               # the default with secretName or oidc; false admits guests
+  #   registration: Closed         # the default if accounts are required; Open lets guests register
+  #   guests: everybody            # if accounts are required, this account's password admits guests
   #   oidc:                        # OpenID Connect provider that users sign in with
   #     issuer: https://login.example.org
   #     clientId: chat
@@ -187,8 +187,8 @@ metrics:
   prometheusNamespace: ""
 
 # The `helm test` pod, which joins the room, sends a message and checks that it is delivered. The test
-# uses TLS if the room has no plaintext IRC listener. It connects as a guest, so a room with
-# chat.accounts.required has no test.
+# uses TLS if the room has no plaintext IRC listener. It connects as a guest, so a room that
+# requires accounts has no test.
 test:
   # Image of the test pod, used if node.image is not set. The project publishes no images: build the
   # image and tag it with this name, or set your own repository.

@@ -14,3 +14,9 @@
 - sample: configuration/team.yaml
   finding: 'accounts.directory: "/etc/chat-accounts" changed to "/etc/chat-account-secrets/team-accounts"'
   reason: new pods mount the Secret there, and an older pod that lacks the directory serves the accounts in the log
+- sample: crd.yaml
+  finding: "v1alpha1 spec.chat.accounts.required: default false was removed"
+  upgradeStep: "To keep admitting guests, set `chat.accounts.required: false` in the manifest or the chart's values"
+- sample: crd.yaml
+  finding: 'v1alpha1 spec.chat.accounts.registration: default "Open" was removed'
+  upgradeStep: "To keep letting guests with the shared password register, set `registration: Open`"

@@ -505,9 +505,7 @@ spec:
                 type: object
               chat:
                 default:
-                  accounts:
-                    registration: Open
-                    required: false
+                  accounts: {}
                   channels: []
                   hideAddresses: true
                   history:
@@ -526,14 +524,12 @@ spec:
                 description: Chat settings, such as the message of the day, channels and history.
                 properties:
                   accounts:
-                    default:
-                      registration: Open
-                      required: false
+                    default: {}
                     description: Settings for user accounts and sign-in.
                     properties:
                       guests:
                         description: |-
-                          Name of the account whose password lets guests connect when `required` is true. The account must be in
+                          Name of the account whose password lets guests connect if accounts are required. The account must be in
                           the `secretName` Secret. Guests send its password as the IRC server password.
                         maxLength: 253
                         minLength: 1
@@ -550,8 +546,8 @@ spec:
                         properties:
                           allow:
                             description: |-
-                              Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. If
-                              omitted, all users of the provider may sign in.
+                              Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. A
+                              provider needs a rule. `[{claims: {iss: [ISSUER]}}]` admits all its users.
                             items:
                               description: |-
                                 A set of conditions on a user's claims from the identity provider. The rule matches if all of its
@@ -784,15 +780,17 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                       registration:
-                        default: Open
-                        description: Whether users may register their own accounts.
+                        description: |-
+                          Whether users may register their own accounts. Defaults to Closed if accounts are required, and otherwise to
+                          Open.
                         enum:
                         - Open
                         - Closed
                         type: string
                       required:
-                        default: false
-                        description: Whether an account is required to connect. Requires `secretName` or `oidc`.
+                        description: |-
+                          Whether an account is required to connect. Defaults to true with `secretName` or `oidc`, and cannot be
+                          true without them. A room that has required accounts opens only with an explicit false.
                         type: boolean
                       secretName:
                         description: |-

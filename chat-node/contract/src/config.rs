@@ -8,6 +8,16 @@ use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf};
 use chat_features::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
+use crate::{
+    account_access::AccountAccess,
+    deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
+    deny_unknown_fields,
+    duration::Span,
+    files::Files,
+    hooks::Hook,
+    push::Push,
+    sign_in_rules::SignInRule,
+};
 pub use crate::{
     chat::{
         CHANNEL_FLAGS, ChatLimits, DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT, DeclaredChannel, HistorySettings,
@@ -17,15 +27,6 @@ pub use crate::{
         ControlListener, Listeners, PEER_NAME, PeerListener, PeerTls, SecureTcpListener, SecureWebListener,
         TcpListener, WebListener, is_localhost,
     },
-};
-use crate::{
-    deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
-    deny_unknown_fields,
-    duration::Span,
-    files::Files,
-    hooks::Hook,
-    push::Push,
-    sign_in_rules::SignInRule,
 };
 
 /// The contents of a chat node's configuration file.
@@ -92,6 +93,7 @@ impl NodeConfig {
     pub fn without_reloadable_keys(&self) -> Self {
         let default = Self::default();
         let Accounts { directory, oidc, .. } = self.accounts.clone();
+        let has_account_source = self.accounts.access().has_account_source;
         Self {
             revision: default.revision,
             log: match self.log.clone() {
@@ -102,6 +104,10 @@ impl NodeConfig {
             },
             limits: default.limits,
             accounts: Accounts {
+                // The operator hashes the result, and restarts the pods if the hash changes. Deployed hashes include
+                // these values.
+                registration: has_account_source.then_some(true),
+                required: has_account_source.then_some(false),
                 directory,
                 oidc: oidc.map(IdentityProvider::without_reloadable_keys),
                 ..default.accounts
@@ -298,15 +304,19 @@ impl LogConfig {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Accounts {
-    /// Whether users may register their own accounts.
-    pub registration: bool,
-    /// Whether users must sign in to an account to connect.
-    pub required: bool,
+    /// Whether users may register their own accounts. Defaults to false if accounts are required, and otherwise
+    /// to true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registration: Option<bool>,
+    /// Whether users must sign in to an account to connect. Defaults to true with `directory` or `oidc`, and
+    /// otherwise to false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub required: Option<bool>,
     /// Directory of managed accounts, which administrators define with one file per account. The file name is
     /// the account name, and the content is the password. The files are reloaded when they change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<PathBuf>,
-    /// Name of an account that provides a shared guest password. When `required` is set, guests can still
+    /// Name of an account that provides a shared guest password. If accounts are required, guests can still
     /// connect by sending this account's password as the IRC server password. The account must be defined in
     /// `directory`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -361,8 +371,8 @@ pub struct IdentityProvider {
     /// registered as a public client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
-    /// Rules that restrict who may sign in. A user must match at least one rule. If omitted, every user of
-    /// the provider may sign in.
+    /// Rules that restrict who may sign in. A user must match at least one rule. Without rules, no new user
+    /// can sign in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow: Option<Vec<SignInRule>>,
     /// How long the provider's claims about a user remain valid after a sign-in. The claims are used by
@@ -435,6 +445,15 @@ impl IdentityProvider {
 }
 
 impl Accounts {
+    /// Returns the settings that decide whether users need an account, and may register one.
+    pub fn access(&self) -> AccountAccess {
+        AccountAccess {
+            required: self.required,
+            registration: self.registration,
+            has_account_source: self.directory.is_some() || self.oidc.is_some(),
+        }
+    }
+
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -443,8 +462,8 @@ impl Accounts {
 impl Default for Accounts {
     fn default() -> Self {
         Self {
-            registration: true,
-            required: false,
+            registration: None,
+            required: None,
             directory: None,
             guests: None,
             oidc: None,

@@ -6,8 +6,8 @@
 //! [`status::NodeStatus`]. The node does the opposite.
 //!
 //! - Configuration: `config.rs`, `chat.rs`, `listeners.rs`, `connection_limits.rs`, `ports.rs`,
-//!   `sign_in_rules.rs`, `hooks.rs`, `files.rs`, `push.rs`, `history_size.rs` and `account_names.rs`. Valid ranges
-//!   are in `setting_ranges.rs`.
+//!   `sign_in_rules.rs`, `hooks.rs`, `files.rs`, `push.rs`, `history_size.rs`, `account_access.rs` and
+//!   `account_names.rs`. Valid ranges are in `setting_ranges.rs`.
 //! - Parsing the configuration: `text_encoding.rs`, `duration.rs` and `deny_unknown_fields.rs`. Error messages are in
 //!   `yaml.rs`.
 //! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `deletion.rs`, `damage.rs` and
@@ -16,6 +16,7 @@
 //! - Backups: `backup.rs` and `log_archive.rs`. Encryption keys are in `age_keys.rs`.
 //! - The causes of an error: `error_chain.rs`.
 
+pub mod account_access;
 pub mod account_names;
 pub mod age_keys;
 pub mod backup;

@@ -131,10 +131,20 @@ impl IdentityProvider {
         self.allow.as_ref().is_some_and(|rules| rules.iter().all(SignInRule::is_restrictive))
     }
 
+    /// Describes how to fill `allow`, for a message about a provider without rules.
+    pub fn missing_rule_remedy(&self) -> String {
+        format!(
+            "add a rule, such as [{{domains: [example.org]}}]. To admit everybody, use \
+             [{{claims: {{iss: [\"{}\"]}}}}] if the provider has only your own users, and otherwise \
+             [{{requireVerifiedEmail: true}}]",
+            self.issuer
+        )
+    }
+
     fn validation_errors(&self) -> Vec<(&'static str, String)> {
         let mut problems = Vec::new();
         if self.allow.as_ref().is_some_and(Vec::is_empty) {
-            problems.push(("allow", "is empty: add a rule, or remove it to admit all users".to_owned()));
+            problems.push(("allow", format!("is empty: {}", self.missing_rule_remedy())));
         }
         if self.recheck_after.is_some_and(|span| span < RECHECK_AFTER.min) {
             problems.push((

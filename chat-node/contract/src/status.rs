@@ -223,6 +223,10 @@ pub struct NodeStatus {
     /// has not been read yet, or if the node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed_accounts: Option<Box<ManagedAccountsStatus>>,
+    /// Whether the node ignores the room's settings in its configuration file, because the room has required accounts and
+    /// the file has no account settings.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_account_settings: bool,
     /// The hooks that have no usable token on this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hook_problems: Vec<HookProblem>,

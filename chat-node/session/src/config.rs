@@ -25,6 +25,8 @@ pub struct SessionConfig {
     pub changed_at: FileTime,
     /// The access policy in this node's configuration, which may be outdated. See `RoomView::access`.
     pub access: AccessPolicy,
+    /// Whether `access` admits guests only because the configuration has no account settings.
+    pub is_open_by_default: bool,
     pub server_name: String,
     pub network: String,
     /// The server version shown in numerics 002 and 004 and by VERSION, such as `chat-node-0.3.0`.
@@ -75,6 +77,7 @@ impl SessionConfig {
             revision: config.revision,
             changed_at: FileTime::default(),
             access: access_policy(config),
+            is_open_by_default: config.accounts.access().is_unspecified(),
             server_name: config.server_name.clone(),
             network: config.network.clone(),
             version: concat!("chat-node-", env!("CARGO_PKG_VERSION")).to_owned(),
@@ -106,8 +109,8 @@ fn access_policy(config: &NodeConfig) -> AccessPolicy {
     let accounts =
         |names: &[String]| -> Vec<String> { names.iter().map(|name| configured_account(name)).collect() };
     AccessPolicy {
-        account_registration: config.accounts.registration,
-        account_required: config.accounts.required,
+        account_registration: config.accounts.access().allows_registration(),
+        account_required: config.accounts.access().is_required(),
         has_account_files: config.accounts.directory.is_some(),
         guest_account: config.accounts.guests.as_deref().map(configured_account),
         stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),

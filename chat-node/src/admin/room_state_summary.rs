@@ -17,6 +17,7 @@ use contract::{deletion::PendingDeletions, history_size::HistorySize, status::Ma
 pub(crate) struct Warnings {
     pub(crate) pending_deletions: Option<PendingDeletions>,
     pub(crate) managed_accounts: Option<ManagedAccountsStatus>,
+    pub(crate) lacks_account_settings: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -226,6 +226,7 @@ impl SharedState {
             certificate_expiry: self.certificates.client_listener_expiry(),
             pending_deletions: state_summary.warnings.pending_deletions.clone().map(Box::new),
             managed_accounts: state_summary.warnings.managed_accounts.clone().map(Box::new),
+            lacks_account_settings: state_summary.warnings.lacks_account_settings,
             hook_problems: self.hooks.problems(),
             archiver: self.archive_feed.archiver_status().map(Box::new),
             files,

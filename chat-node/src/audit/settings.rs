@@ -65,8 +65,8 @@ fn access_settings(config: &NodeConfig) -> BTreeSet<SettingValue> {
         }));
     };
     let accounts = &config.accounts;
-    add(None, "accounts.registration", to_json([accounts.registration]));
-    add(None, "accounts.required", to_json([accounts.required]));
+    add(None, "accounts.registration", to_json([accounts.access().allows_registration()]));
+    add(None, "accounts.required", to_json([accounts.access().is_required()]));
     add(None, "accounts.guests", Vec::from_iter(accounts.guests.clone()));
     add(None, "accounts.staySignedIn", vec![accounts.stay_signed_in.to_string()]);
     add(None, "accounts.operators", accounts.operators.clone());

@@ -80,8 +80,9 @@ fn check_channel_modes(config: &NodeConfig) -> Result<(), (String, String)> {
 
 fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     let accounts = &config.accounts;
-    let has_trusted_accounts = accounts.directory.is_some() || accounts.oidc.is_some();
-    ensure(!accounts.required || has_trusted_accounts, "accounts.required", || {
+    let has_trusted_accounts = accounts.access().has_account_source;
+    let is_required = accounts.access().is_required();
+    ensure(!is_required || has_trusted_accounts, "accounts.required", || {
         "nobody could connect, because users can only register an account after connecting. Create accounts in \
          accounts.directory, or set accounts.oidc"
             .to_owned()
@@ -100,7 +101,7 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
             format!("`{account}` is not a valid account name: it must be a valid nick")
         })?;
     }
-    ensure(accounts.guests.is_none() || accounts.required, "accounts.guests", || {
+    ensure(accounts.guests.is_none() || is_required, "accounts.guests", || {
         "requires accounts.required: true, because users can otherwise connect without a password".to_owned()
     })?;
     let channels = config.chat.channels.iter().enumerate();

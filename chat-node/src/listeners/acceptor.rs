@@ -274,7 +274,10 @@ async fn respond<C: UpgradableConnection>(
         return files::route::handle_request(request, client.address, origins, &web.shared_state).await;
     }
     let provider = web.identity_provider.as_ref().map(|provider| provider.host());
-    let room_info = || RoomInfo::from_config(&web.shared_state.config.borrow(), provider);
+    let room_info = || {
+        let info = RoomInfo::from_config(&web.shared_state.config.borrow(), provider);
+        if web.shared_state.state_summary().warnings.lacks_account_settings { info.closed() } else { info }
+    };
     let (response, framing) = match web::handle_request(&request, origins, room_info) {
         RequestOutcome::Respond(response) => return response,
         RequestOutcome::Upgrade(response, framing) => (response, framing),

@@ -83,13 +83,14 @@ pub(crate) struct RoomInfo {
 
 impl RoomInfo {
     pub(crate) fn from_config(config: &NodeConfig, identity_provider: Option<&str>) -> Self {
+        let access = config.accounts.access();
         let is_open = |channel: &&DeclaredChannel| {
             channel.key.is_none()
                 && !channel.modes.contains(['s', 'i'])
-                && (config.accounts.required || !channel.modes.contains('R'))
+                && (access.is_required() || !channel.modes.contains('R'))
         };
         Self {
-            account_required: config.accounts.required,
+            account_required: access.is_required(),
             channels: config
                 .chat
                 .channels
@@ -102,9 +103,14 @@ impl RoomInfo {
             identity_provider: identity_provider.map(str::to_owned),
             network: config.network.clone(),
             refuses_page: false,
-            registration_closed: !config.accounts.registration,
+            registration_closed: !access.allows_registration(),
             release: env!("CARGO_PKG_VERSION"),
         }
+    }
+
+    /// Describes a room that requires accounts although the node's configuration has no account settings.
+    pub(crate) fn closed(self) -> Self {
+        Self { account_required: true, registration_closed: true, ..self }
     }
 }
 

@@ -144,6 +144,7 @@ impl StartupAdmin {
             damaged_history: Vec::new(),
             pending_deletions: None,
             managed_accounts: None,
+            lacks_account_settings: false,
             hook_problems: Vec::new(),
             archiver: None,
             files: None,

@@ -156,7 +156,16 @@ impl JobRunner {
         }
         let managed_accounts =
             self.loaded_accounts.as_ref().and_then(|reading| reading.status(worker.directory()));
-        self.warnings = Arc::new(Warnings { pending_deletions, managed_accounts });
+        let lacks_account_settings = worker.lacks_account_settings();
+        if lacks_account_settings && !self.warnings.lacks_account_settings {
+            tracing::warn!(
+                "the room's data comes from a room with accounts, but this node's configuration has no account settings. \
+                 The room admits no guests, and retains its earlier accounts, channels and history limits. Start the node \
+                 with the room's original configuration, or set accounts.required: false to open the room and apply \
+                 this configuration"
+            );
+        }
+        self.warnings = Arc::new(Warnings { pending_deletions, managed_accounts, lacks_account_settings });
     }
 
     fn report_clock_jump(&mut self, jump_ms: u64) {

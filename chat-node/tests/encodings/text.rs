@@ -92,8 +92,8 @@ fn configurations() -> Vec<NodeConfig> {
     full.hide_addresses = false;
     full.contact = Some("chat@example.org".into());
     full.accounts = contract::config::Accounts {
-        registration: false,
-        required: true,
+        registration: Some(false),
+        required: Some(true),
         directory: Some("accounts".into()),
         guests: Some("everybody".into()),
         oidc: Some(contract::config::IdentityProvider {
@@ -262,6 +262,7 @@ fn status(id: &str) -> NodeStatus {
         }],
         pending_deletions: None,
         managed_accounts: None,
+        lacks_account_settings: false,
         hook_problems: vec![HookProblem { hook: "alerts".into(), problem: "no token".into() }],
         archiver: Some(Box::new(archiver_status())),
         files: Some(Box::new(files_status())),

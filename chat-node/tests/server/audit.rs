@@ -57,8 +57,9 @@ fn a_room_logs_each_event_once_at_any_log_level() {
         fs::write(accounts.path().join(name), "correct-horse").expect("written");
     }
     let mut room = Room::new(3);
-    room.shared_config =
-        config_with("workers: 3\ntelemetry: {level: error, format: json}\naccounts: {operators: [ann]}");
+    room.shared_config = config_with(
+        "workers: 3\ntelemetry: {level: error, format: json}\naccounts: {required: false, operators: [ann]}",
+    );
     room.shared_config.accounts.directory = Some(accounts.path().to_owned());
     // At this level, a node does not log its ports.
     for spec in &mut room.node_specs {

@@ -35,7 +35,7 @@ impl Fixture {
             fs::write(accounts_dir.join(name), "correct-horse").expect("written");
         }
         let base_yaml = format!(
-            "{NO_RATE_LIMIT}{lines}accounts: {{directory: {}, operators: [ann]}}\n",
+            "{NO_RATE_LIMIT}{lines}accounts: {{required: false, directory: {}, operators: [ann]}}\n",
             accounts_dir.display()
         );
         let node = Node::start_with(&dir.path().join("node"), &format!("{base_yaml}chat: {{{chat}}}\n"));

@@ -246,8 +246,10 @@ fn a_provider_may_have_a_self_signed_certificate() {
     let (dir, pair) = (temp_dir(), CertificateAndKey::self_signed("localhost"));
     let provider = MockProvider::start(&pair);
     let ca = fixtures::replace_file(dir.path().join("ca.crt"), &pair.certificate);
-    let yaml =
-        format!("accounts: {{oidc: {{issuer: '{}', clientId: chat, caFile: {ca:?}}}}}\n", provider.issuer);
+    let (issuer, allow) = (&provider.issuer, "[{claims: {sub: ['1']}}]");
+    let yaml = format!(
+        "accounts: {{oidc: {{issuer: '{issuer}', clientId: chat, caFile: {ca:?}, allow: {allow}}}}}\n"
+    );
     let node = Node::start_with(&dir.path().join("data"), &yaml);
     let (_, reply) = sign_in(&node, &provider.token("1", "ann", 300));
     assert!(reply.contains(" 900 "), "{reply}");
@@ -255,7 +257,7 @@ fn a_provider_may_have_a_self_signed_certificate() {
 
 #[test]
 fn a_node_serves_guests_while_its_identity_provider_is_unreachable() {
-    let oidc = "accounts: {oidc: {issuer: 'http://127.0.0.1:9', clientId: chat}}\n";
+    let oidc = "accounts: {required: false, oidc: {issuer: 'http://127.0.0.1:9', clientId: chat}}\n";
     let node = Node::temporary_with(&format!("{NO_RATE_LIMIT}{oidc}"));
     Client::tcp(&node).register("ann", "");
     let (_, reply) = sign_in(

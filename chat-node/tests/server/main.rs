@@ -9,6 +9,7 @@ mod admin;
 mod audit;
 mod backup;
 mod client;
+mod closed_rooms;
 mod cluster;
 mod control;
 mod deletions;

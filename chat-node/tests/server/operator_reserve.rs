@@ -16,7 +16,7 @@ pub(crate) fn operator_yaml(directory: &Path) -> String {
     for account in ["ann", "root"] {
         fs::write(accounts.join(account), "correct-horse\n").expect("written");
     }
-    format!("accounts: {{directory: {}, operators: [root]}}\n", accounts.display())
+    format!("accounts: {{required: false, directory: {}, operators: [root]}}\n", accounts.display())
 }
 
 /// Waits until the node has loaded the accounts of [`operator_yaml`], and returns the client that checked.

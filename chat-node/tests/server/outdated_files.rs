@@ -20,7 +20,7 @@ fn config(room: &Room, n: usize, revision: u64) -> NodeConfig {
     let mut config = room.config(n);
     config.revision = Some(revision);
     config.accounts.directory = Some(accounts_directory(room, n));
-    config.accounts.required = revision > 1;
+    config.accounts.required = Some(revision > 1);
     config
 }
 

@@ -36,7 +36,7 @@ impl Fixture {
 
     fn yaml(&self) -> String {
         format!(
-            "{NO_RATE_LIMIT}listeners: {{backupsOnAdmin: true}}\naccounts: {{directory: {}, operators: [mod]}}\n",
+            "{NO_RATE_LIMIT}listeners: {{backupsOnAdmin: true}}\naccounts: {{required: false, directory: {}, operators: [mod]}}\n",
             self.path("accounts").display()
         )
     }

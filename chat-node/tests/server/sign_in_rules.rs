@@ -38,11 +38,14 @@ struct Room {
 /// Returns a node configuration that uses `provider`.
 ///
 /// `oidc` is inserted into `accounts.oidc`, and `rest` into `accounts`. `rest` may close `accounts` and open
-/// another section, whose closing brace this function adds.
+/// another section, whose closing brace this function adds. Unless they say otherwise, the room admits guests, and
+/// every user with a verified email address.
 fn config_yaml(provider: &MockProvider, dir: &TempDir, oidc: &str, rest: &str) -> String {
     let (issuer, ca) = (&provider.issuer, dir.path().join("ca.crt"));
     let provider = format!("issuer: '{issuer}', clientId: chat, caFile: '{}'", ca.display());
-    format!("{NO_RATE_LIMIT}accounts: {{oidc: {{{provider}, {oidc}}}, {rest}}}\n")
+    let allow = if oidc.contains("allow:") { "" } else { "allow: [{claims: {email_verified: ['true']}}], " };
+    let required = if rest.contains("required:") { "" } else { "required: false, " };
+    format!("{NO_RATE_LIMIT}accounts: {{{required}oidc: {{{provider}, {allow}{oidc}}}, {rest}}}\n")
 }
 
 impl Room {
@@ -79,7 +82,9 @@ impl Room {
         let issued_at = ISSUED_AT.fetch_add(1, Ordering::Relaxed);
         let standard =
             json!({"iss": self.provider.issuer, "aud": "chat", "exp": 9_999_999_999_u64, "iat": issued_at});
-        claims.as_object_mut().expect("claims").extend(standard.as_object().expect("claims").clone());
+        let all = claims.as_object_mut().expect("claims");
+        all.extend(standard.as_object().expect("claims").clone());
+        all.entry("email_verified").or_insert(true.into());
         self.provider.sign(&claims.to_string())
     }
 
@@ -232,6 +237,35 @@ fn claims_expire_after_the_recheck_interval() {
     room.reload(&format!("{ALLOW_STAFF_YAML}, recheckAfter: 1s"), "");
     ann.wait(ENDED);
     assert!(!room.accepts_sasl("PLAIN", "\0ann\0correct-horse"));
+}
+
+#[test]
+fn a_room_for_all_users_of_a_provider_admits_no_guests_and_passwords_expire() {
+    let mut room = Room::start("", "");
+    let everybody = format!("allow: [{{claims: {{iss: ['{}']}}}}]", room.provider.issuer);
+    room.restart(&everybody, "required: null");
+    let mut guest = Client::tcp(&room.node);
+    guest.send("NICK guest\r\nUSER guest 0 * :Guest");
+    guest.wait("ACCOUNT_REQUIRED");
+
+    let mut ann = room.sign_in("ann", &room.token_with_groups("ann", &[]), "");
+    set_password(&mut ann);
+    room.reload(&format!("{everybody}, recheckAfter: 1s"), "required: null");
+    ann.wait(ENDED);
+    assert!(!room.accepts_sasl("PLAIN", "\0ann\0correct-horse"));
+}
+
+#[test]
+fn without_a_rule_only_users_with_an_account_or_a_link_sign_in() {
+    let mut room = Room::start("", "");
+    set_password(&mut room.sign_in("ann", &room.token_with_groups("ann", &[]), ""));
+    room.restart("allow: null, links: {ben: ben}", "");
+    assert!(room.node.log_output().contains("accounts.oidc.allow is not set"));
+    room.assert_rejects(&room.token_with_groups("eve", &[]), "an administrator must add a rule");
+    assert!(room.accepts_sasl("PLAIN", "\0ann\0correct-horse"));
+    for name in ["ann", "ben"] {
+        room.sign_in(name, &room.token_with_groups(name, &[]), "");
+    }
 }
 
 #[test]

@@ -287,6 +287,8 @@ impl Room {
             log.split_history = self.splits_history;
         }
         config.accounts.directory.clone_from(&self.accounts_dir);
+        // The clients that measure and check a room connect as guests.
+        config.accounts.required = Some(false);
         config.listeners.backups_on_admin = self.serves_backups;
         let mut config = node.spec.config(&config);
         let OptionalListeners { ircs, web, webs } = node.listeners.clone();

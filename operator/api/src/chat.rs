@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use contract::{
+    account_access::AccountAccess,
     config::{self, ChatLimits, DeclaredChannel, HistorySettings},
     hooks::MAX_HOOKS,
     sign_in_rules::SignInRule,
@@ -81,14 +82,17 @@ pub struct Chat {
 }
 
 /// Settings for user accounts and sign-in.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Accounts {
     /// Whether users may register their own accounts.
-    pub registration: Registration,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registration: Option<Registration>,
 
-    /// Whether an account is required to connect. Requires `secretName` or `oidc`.
-    pub required: bool,
+    /// Whether an account is required to connect. Defaults to true with `secretName` or `oidc`, and cannot be
+    /// true without them. A room that has required accounts opens only with an explicit false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub required: Option<bool>,
 
     /// Name of a Secret with managed accounts. Each key is an account name, and its value is the password.
     /// Changes take effect within about a minute.
@@ -96,7 +100,7 @@ pub struct Accounts {
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Name of the account whose password lets guests connect when `required` is true. The account must be in
+    /// Name of the account whose password lets guests connect if accounts are required. The account must be in
     /// the `secretName` Secret. Guests send its password as the IRC server password.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
@@ -157,8 +161,8 @@ pub struct IdentityProvider {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 
-    /// Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. If
-    /// omitted, all users of the provider may sign in.
+    /// Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. A
+    /// provider needs a rule. `[{claims: {iss: [ISSUER]}}]` admits all its users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub allow: Option<Vec<SignInRule>>,
@@ -192,11 +196,11 @@ pub struct IdentityProvider {
     pub links: Option<BTreeMap<String, String>>,
 }
 
-/// Policy that determines who may create accounts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// Whether users may register their own accounts. Defaults to Closed if accounts are required, and otherwise to
+/// Open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Registration {
     /// Any user can create an account by registering their nick.
-    #[default]
     Open,
     /// Only administrators can create accounts, in the accounts Secret.
     Closed,
@@ -227,18 +231,23 @@ impl Default for Chat {
     }
 }
 
-impl Default for Accounts {
-    fn default() -> Self {
-        Self {
-            registration: Registration::Open,
-            required: false,
-            secret_name: None,
-            guests: None,
-            oidc: None,
-            operators: Vec::new(),
-            operator_rules: Vec::new(),
-            stay_signed_in: None,
-            offline_messages: None,
+impl Accounts {
+    /// Returns whether an account is required to connect, with the default applied.
+    pub fn is_required(&self) -> bool {
+        self.access().is_required()
+    }
+
+    /// Returns who may create accounts, with the default applied.
+    pub fn registration(&self) -> Registration {
+        if self.access().allows_registration() { Registration::Open } else { Registration::Closed }
+    }
+
+    /// Returns the settings that decide whether users need an account, and may register one.
+    pub fn access(&self) -> AccountAccess {
+        AccountAccess {
+            required: self.required,
+            registration: self.registration.map(|registration| registration == Registration::Open),
+            has_account_source: self.secret_name.is_some() || self.oidc.is_some(),
         }
     }
 }

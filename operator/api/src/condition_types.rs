@@ -169,6 +169,9 @@ pub const NODE_REFUSES: &str = "NodeRefuses";
 pub const CHANGING_MEMBERS: &str = "ChangingMembers";
 pub const FEATURE_LEVEL_HELD: &str = "FeatureLevelHeld";
 pub const NOBODY_CAN_CONNECT: &str = "NobodyCanConnect";
+/// The reason of a room that has required accounts, and whose spec has no account settings.
+pub const ACCOUNT_SETTINGS_MISSING: &str = "AccountSettingsMissing";
+pub const NO_SIGN_IN_RULE: &str = "NoSignInRule";
 pub const NAMES_FROM_ADDRESSES: &str = "NamesFromAddresses";
 pub const RULES_NOT_ENFORCED: &str = "RulesNotEnforced";
 pub const GRACE_PERIOD: &str = "GracePeriod";

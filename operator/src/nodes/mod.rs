@@ -458,6 +458,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         certificate_expiry,
         pending_deletions,
         managed_accounts,
+        lacks_account_settings,
         hook_problems,
         archiver,
         files,
@@ -473,7 +474,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         state,
         reason,
         is_overrun,
-        (settings_revision, config_revision, feature_level, data_id),
+        (settings_revision, config_revision, lacks_account_settings, feature_level, data_id),
         (durability, durability_caveat, store_replicas),
         archiver.as_ref().map(|report| {
             let competing = log_archive::competing_backups(&report.competing);

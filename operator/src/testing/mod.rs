@@ -93,6 +93,7 @@ pub(crate) fn serving_node() -> NodeStatus {
         damaged_history: Vec::new(),
         pending_deletions: None,
         managed_accounts: None,
+        lacks_account_settings: false,
         hook_problems: Vec::new(),
         archiver: None,
         files: None,

@@ -1,7 +1,7 @@
 {{- $irc := include "chatroom.port" (list . "irc") }}
 {{- $ircs := include "chatroom.port" (list . "ircs") }}
 {{- /* The test connects as a guest. */}}
-{{- if and (or $irc $ircs) (not ((.Values.chat).accounts).required) }}
+{{- if and (or $irc $ircs) (include "chatroom.admits-guests" .) }}
 apiVersion: v1
 kind: Pod
 metadata:

@@ -22,7 +22,8 @@ pub(super) fn propose_access_policy(room: &RoomView, job_requests: &mut JobReque
         version.supersedes(stored_version, room.file_comparison_time_ms())
             && (version.revision != stored_version.revision || policy != stored)
     });
-    if is_news && !room.lacks_latest_policy() && directory.level().supports(Feature::ReplicatedAccess) {
+    let is_withheld = room.lacks_latest_policy() || room.lacks_account_settings();
+    if is_news && !is_withheld && directory.level().supports(Feature::ReplicatedAccess) {
         let command = DirectoryCommand::SetAccessPolicy { version, policy: policy.clone().into() };
         let job = Job::AccessPolicy(version.revision, version.changed_at);
         job_requests.request_once(job, ShardId::DIRECTORY, Command::Directory(command));

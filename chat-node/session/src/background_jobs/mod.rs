@@ -335,7 +335,7 @@ impl BackgroundJobs {
         let room = worker.room();
         let mut requests = self.run(worker, now);
         let Some(incarnation) = room.incarnation else { return requests };
-        let desired = self.desired_settings(room.replicas.directory());
+        let desired = self.desired_settings(room);
         let is_initialized = self.is_initialized(worker);
         let tolerance = self.tolerance_update(room.replicas.directory(), incarnation);
         self.requested_at.retain(|_, at_ms| now.monotonic_ms.saturating_sub(*at_ms) < RETRY_AFTER_MS);
@@ -357,7 +357,9 @@ impl BackgroundJobs {
         let awaits_grace =
             |level: FeatureLevel| !level.supports(Feature::GracePeriod) && will_get_grace_periods;
         for shard in ShardSummary::all(&room.replicas) {
-            self.update_grace_period(&shard, desired.revision, &mut job_requests);
+            if !room.lacks_account_settings() {
+                self.update_grace_period(&shard, desired.revision, &mut job_requests);
+            }
             if shard.settings_revision < desired.revision && !awaits_grace(shard.level) {
                 let command = Command::Common(CommonCommand::Settings(Arc::clone(&desired)));
                 job_requests.request_once(Job::Settings(shard.id, desired.revision), shard.id, command);
@@ -504,15 +506,15 @@ impl BackgroundJobs {
         if let Some(bytes) = self.peak_capacity_bytes {
             set_shard_capacity(room, bytes, job_requests);
         }
-        if self.revision == SettingsRevision::Automatic
-            || self.settings.revision >= directory.settings().revision
-        {
+        let has_latest_settings = self.revision == SettingsRevision::Automatic
+            || self.settings.revision >= directory.settings().revision;
+        if has_latest_settings && !room.lacks_account_settings() {
             set_history_share(room, self.history_share, job_requests);
         }
         erase_legacy_messages(room, job_requests);
         drop_ids_of_ended_sessions(room, job_requests);
-        // A node that has just started may have settings that cancel the pending deletions.
-        if is_initialized {
+        // Settings that are not in effect yet may cancel the pending deletions.
+        if is_initialized && !room.lacks_account_settings() {
             self.deletions.propose_due_deletions(room, &self.managed_accounts, job_requests);
         }
         // Check only one shard per second, since a shard may have many registered channels.
@@ -537,7 +539,7 @@ impl BackgroundJobs {
     /// Returns whether the node is registered and its settings are in effect in every shard.
     pub fn is_initialized(&self, worker: &Worker) -> bool {
         let room = worker.room();
-        let desired = self.desired_settings(room.replicas.directory()).revision;
+        let desired = self.desired_settings(room).revision;
         room.incarnation.is_some()
             && room.replicas.directory().settings().revision >= desired
             && room.replicas.channels().iter().all(|shard| {
@@ -567,8 +569,11 @@ impl BackgroundJobs {
         .then_some(DirectoryCommand::SetFaultTolerance { revision, node_failures })
     }
 
-    fn desired_settings(&self, directory: &Directory) -> Arc<Settings> {
-        let present = directory.settings();
+    fn desired_settings(&self, room: &RoomView) -> Arc<Settings> {
+        let present = room.replicas.directory().settings();
+        if room.lacks_account_settings() {
+            return Arc::clone(present);
+        }
         let revision = match self.revision {
             SettingsRevision::Explicit if self.settings.revision > present.revision => self.settings.revision,
             SettingsRevision::Explicit => return Arc::clone(present),

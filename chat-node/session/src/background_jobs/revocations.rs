@@ -37,7 +37,7 @@ impl Revocations {
         // An outdated policy would revoke the rights that the latest one grants. If neither the log nor a revision tells
         // which policy is the latest, the leader's counts.
         let are_policies_ordered = directory.access_policy().is_some() || room.config.revision.is_some();
-        let may_revoke = if are_policies_ordered { !room.lacks_latest_policy() } else { is_leader };
+        let may_revoke = !room.lacks_latest_policy() && (are_policies_ordered || is_leader);
         if !may_revoke {
             *self = Self::default();
             return;

@@ -23,7 +23,7 @@ mod rights;
 pub(crate) mod rights_changes;
 mod user_activity;
 
-use chat_state::{channels::ChannelShard, directory::Directory, ids::Incarnation};
+use chat_state::{access::AccessPolicy, channels::ChannelShard, directory::Directory, ids::Incarnation};
 
 use crate::{
     config::SessionConfig,
@@ -53,6 +53,8 @@ pub(crate) struct RoomView {
     pub(crate) read_only: Option<String>,
     /// The latest usage of the disk or store that holds this node's log, or `None` if it is unknown.
     pub(crate) storage_usage: Option<contract::storage::StorageUsage>,
+    /// Replaces the configured policy if the log has none, and its accounts suggest that the room was closed.
+    inferred_policy: Option<AccessPolicy>,
     backlog: Backlog,
 }
 
@@ -71,6 +73,7 @@ impl RoomView {
             managed_entries: None,
             read_only: None,
             storage_usage: None,
+            inferred_policy: None,
             backlog: Backlog::default(),
         }
     }

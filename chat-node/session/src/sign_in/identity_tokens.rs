@@ -16,6 +16,7 @@ use crate::{
     close::CloseReason,
     connection::sign_in::{AuthMethod, CheckPurpose, SaslStep},
     display_names::shortened_display_name,
+    room::RoomView,
     service::Service,
     sign_in::{
         SignIns,
@@ -81,6 +82,15 @@ impl SignIns {
                 audit_rejected_user(cx, &person, Some(&reason));
                 reject_token(cx, &reason.text());
             }
+            Ok(signed_in)
+                if !person.may_create_account && !is_provider_account(cx.room, &signed_in.account) =>
+            {
+                audit_rejected_user(cx, &person, Some(&CloseReason::ClaimsNotAllowed));
+                reject_token(
+                    cx,
+                    "This network admits no new users: an administrator must add a rule (accounts.oidc.allow)",
+                );
+            }
             Ok(signed_in) => complete_sign_in(cx, signed_in, AuthMethod::Sasl),
             Err(text) => {
                 audit_rejected_user(cx, &person, None);
@@ -113,6 +123,10 @@ fn audit_rejected_user<Who>(
     }
 }
 
+fn is_provider_account(room: &RoomView, name: &str) -> bool {
+    room.replicas.directory().account(name).is_some_and(|account| account.kind == AccountKind::Identified)
+}
+
 fn resolve_provider_account<Who>(
     cx: &mut CommandContext<'_, Who>,
     person: &ProviderUser,
@@ -133,11 +147,11 @@ fn resolve_provider_account<Who>(
         }
         return Err(CloseReason::ClaimsNotAllowed.text().into_owned());
     }
-    let is_of_provider =
-        |name: &str| directory.account(name).is_some_and(|account| account.kind == AccountKind::Identified);
     let is_new = own.is_none();
     let (account, name_source) = match (wanted.clone(), own) {
-        (Ok((name, NameSource::Link)), _) if is_recorded && is_of_provider(&name) => (name, NameSource::Link),
+        (Ok((name, NameSource::Link)), _) if is_recorded && is_provider_account(cx.room, &name) => {
+            (name, NameSource::Link)
+        }
         // The source of the name matters only for a new account.
         (_, Some(own)) => (own, NameSource::EmailAddress),
         (wanted, None) => {

@@ -40,6 +40,8 @@ pub struct ProviderUser {
     ///
     /// Contains an error message if the token has no username.
     pub account: Result<(String, NameSource), String>,
+    /// Whether a first sign-in may create an account. Without `allow` rules, that needs a link.
+    pub may_create_account: bool,
     /// The user's full name, as the provider has sent it.
     pub display_name: Option<String>,
     /// The fact in `attestation` that stands for the user's email address.

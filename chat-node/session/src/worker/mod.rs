@@ -108,7 +108,7 @@ impl Worker {
     pub fn reconfigure(&mut self, config: SessionConfig) {
         let created = std::mem::take(&mut self.room.config.created);
         let previous_tokens = feature_tokens(&self.room);
-        self.room.config = SessionConfig { worker: self.room.config.worker, created, ..config };
+        self.room.set_config(SessionConfig { worker: self.room.config.worker, created, ..config });
         self.room.rights_changes.record_all_users();
         broadcast_feature_tokens(&self.room, &mut self.clients, &previous_tokens);
     }
@@ -143,6 +143,12 @@ impl Worker {
     /// Returns the access policy in force, which can be newer than this node's configuration.
     pub fn access_policy(&self) -> &AccessPolicy {
         self.room.access()
+    }
+
+    /// Returns whether the room stays closed and retains its settings, because this node's configuration has no account
+    /// settings.
+    pub fn lacks_account_settings(&self) -> bool {
+        self.room.lacks_account_settings()
     }
 
     pub fn directory(&self) -> &Directory {

@@ -69,6 +69,9 @@ impl Worker {
             Some(RegistrationChange::Registered(incarnation)) => {
                 // Another worker may have learned first, from another shard, that the node was declared dead.
                 self.end_incarnation();
+                if !self.room.is_registering_again {
+                    self.room.infer_access_policy();
+                }
                 self.clients.audit.cancel_all();
                 self.room.incarnation = Some(incarnation);
                 self.next_nonce = self.next_nonce.wrapping_add(NONCE_STEP);

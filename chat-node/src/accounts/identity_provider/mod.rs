@@ -190,7 +190,14 @@ impl IdentityProvider {
 }
 
 fn warn_if_sign_in_unrestricted(config: &config::IdentityProvider) {
-    if !config.restricts_sign_in() && may_contain_email(&config.username_claim) {
+    if config.allow.is_none() {
+        tracing::warn!(
+            issuer = config.issuer,
+            "accounts.oidc.allow is not set, so no new user can sign in with the identity provider, and the passwords \
+             of former users never expire: {}",
+            config.missing_rule_remedy()
+        );
+    } else if !config.restricts_sign_in() && may_contain_email(&config.username_claim) {
         tracing::warn!(
             issuer = config.issuer,
             "every user of the identity provider can sign in, so new accounts named after an email address are not \

@@ -91,6 +91,7 @@ impl Policy {
                 .collect(),
             account: link
                 .map_or_else(|| username(rules, claims), |(name, _)| Ok((name.clone(), NameSource::Link))),
+            may_create_account: !rules.allow.is_empty() || link.is_some(),
             display_name: display_name(claims, claims.text(&rules.username_claim)),
             email: email.filter(|email| facts.contains(email)),
             attestation: Attestation { facts, issued_at_s },
@@ -118,9 +119,7 @@ fn id_claim(rules: &SignInRules) -> Option<&str> {
 
 fn username(rules: &SignInRules, claims: &Claims) -> Result<(String, NameSource), String> {
     let claim = &rules.username_claim;
-    // Fall back to the email address only if allow rules are set. Without rules, the missing claim may be
-    // all that keeps outsiders out of the room.
-    let falls_back_to_email = *claim == config::default_username_claim() && !rules.allow.is_empty();
+    let falls_back_to_email = *claim == config::default_username_claim();
     let username = claims.text(claim).or_else(|| claims.text("email").filter(|_| falls_back_to_email));
     let username = username.ok_or_else(|| {
         format!("The token does not have the claim {claim}: an administrator can set another usernameClaim")

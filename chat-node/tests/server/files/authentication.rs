@@ -79,7 +79,7 @@ fn shared_banned_and_locked_accounts_cannot_upload() {
         let directory = accounts.path().display();
         format!("{}accounts: {{directory: '{directory}', operators: [admin], {keys}}}\n", files_yaml(""))
     };
-    let (room, mut ann) = Standalone::start(&yaml(""));
+    let (room, mut ann) = Standalone::start(&yaml("required: false"));
     for name in names {
         wait_for_account(&mut ann, name);
     }
@@ -151,7 +151,11 @@ fn the_first_uploads_after_a_restart_follow_the_current_account_files() {
     let accounts = temp_dir();
     let write =
         |name: &str, password: &str| fs::write(accounts.path().join(name), password).expect("written");
-    let yaml = format!("{}accounts: {{directory: {}}}\n", files_yaml(""), accounts.path().display());
+    let yaml = format!(
+        "{}accounts: {{required: false, directory: {}}}\n",
+        files_yaml(""),
+        accounts.path().display()
+    );
     write("bob", PASSWORD);
     let (room, _ann) = Standalone::start(&yaml);
     send(post_as(&room.node, "bob")).created_url();

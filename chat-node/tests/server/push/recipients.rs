@@ -91,8 +91,10 @@ fn a_broadcast_reaches_every_account_of_a_channel_that_needs_several_pieces() {
         fs::write(accounts.path().join(&name), &hash).expect("written");
         subscribers.push((service.device(&name), name));
     }
-    let (room, mut ann) =
-        start_room(&service, &format!("accounts: {{directory: '{}'}}\n", accounts.path().display()));
+    let (room, mut ann) = start_room(
+        &service,
+        &format!("accounts: {{required: false, directory: '{}'}}\n", accounts.path().display()),
+    );
     wait_for_account(&mut ann, "user0");
     thread::scope(|scope| {
         for group in subscribers.chunks(ACCOUNTS / THREADS) {

@@ -152,7 +152,10 @@ fn a_server_ban_pauses_a_subscription_and_locking_the_account_ends_it() {
     let add_account = |name: &str| fs::write(accounts.path().join(name), PASSWORD).expect("written");
     add_account("admin");
     add_account("bob");
-    let yaml = format!("accounts: {{directory: '{}', operators: [admin]}}\n", accounts.path().display());
+    let yaml = format!(
+        "accounts: {{required: false, directory: '{}', operators: [admin]}}\n",
+        accounts.path().display()
+    );
     let (room, mut ann) = start_room(&service, &yaml);
     let [mut admin, mut bob] = ["admin", "bob"].map(|name| {
         wait_for_account(&mut ann, name);

@@ -4,6 +4,8 @@
 
 use std::{fs, path::Path};
 
+use chat_features::FeatureLevel;
+
 use super::{
     files,
     members::{PASSWORD, become_server_operator},
@@ -14,6 +16,7 @@ use super::{
 };
 use crate::{
     client::Client,
+    closed_rooms::assert_stays_closed,
     node::{Node, temp_dir, wait_until},
 };
 
@@ -40,6 +43,26 @@ fn guests_of_a_released_room_depend_on_its_shared_password() {
         for guest in &mut guests {
             guest.wait("ERROR ");
         }
+    }
+}
+
+/// The sample's feature level stores no access policy, so the node must conclude from the accounts.
+#[test]
+fn a_released_room_stays_closed_without_account_settings() {
+    for sample in samples_of(KIND) {
+        let directory = temp_dir();
+        let data = directory.path().join("data");
+        files::unpack(&sample, &data);
+        // The room reaches the latest level at the first start.
+        for _ in 0..2 {
+            let node = Node::start_with(&data, &LocalRoom::config(""));
+            wait_until("the level has risen", || node.status().feature_level == FeatureLevel::SUPPORTED);
+            assert_stays_closed(&node);
+            ResumableClient::sign_in(node.irc, "mod", PASSWORD).quit("");
+            node.kill();
+        }
+        let node = Node::start_with(&data, &LocalRoom::config("accounts: {required: false}\n"));
+        Client::registered(&node, "visitor");
     }
 }
 

@@ -24,7 +24,10 @@ pub(super) fn check(node: SocketAddr, days: u32, provider: &SampleProvider) {
         }
         // Without the stored hash of the username, this user would get a new account with a suffix.
         let reply = provider.sign_in_as_other_subject(node, &username(day));
-        assert!(reply.contains(" 904 "), "another subject with the same username signs in: {reply}");
+        assert!(
+            reply.contains("belongs to somebody else"),
+            "another subject with the same username signs in: {reply}"
+        );
     }
 }
 

@@ -161,7 +161,7 @@ fn join_as_guest(node: &Node, day: u32) -> ResumableClient {
 fn start_node(command: Command, directory: &Path) -> Node {
     let settings = format!(
         "resumeWindow: {RESUME_WINDOW:?}\n\
-         accounts: {{directory: tests/server/released_data/accounts, operators: [mod]}}\n\
+         accounts: {{required: false, directory: tests/server/released_data/accounts, operators: [mod]}}\n\
          files: {{publicUrl: 'https://chat.example.org', directory: '{}', cleanupInterval: 3s}}\n",
         directory.display()
     );

@@ -412,7 +412,7 @@ fn make_samples() {
     let version = String::from_utf8(version).expect("text").trim().replace("chat-node ", "");
     let directory = samples_dir().join(&version);
     let features = Features::of_version(&version);
-    let provider = SampleProvider::start();
+    let provider = SampleProvider::start_with_rule();
     let program = provider.proxied_binary();
     let make =
         |kind: &str, room: &mut dyn SampleRoom| make_sample(&directory.join(kind), room, features, &provider);

@@ -26,6 +26,8 @@ pub(super) struct SampleProvider {
     provider: MockProvider,
     proxy: SocketAddr,
     directory: TempDir,
+    /// Whether the room gets an `allow` rule. The claims in earlier samples match no rule.
+    has_rule: bool,
 }
 
 impl SampleProvider {
@@ -38,7 +40,12 @@ impl SampleProvider {
         // The nodes' clock shows the year 2100 while a sample is made.
         let certificate = authority.issue_until(HOST, 2200);
         let provider = MockProvider::serve(tunnels, format!("https://{HOST}/company"), &certificate);
-        Self { provider, proxy, directory }
+        Self { provider, proxy, directory, has_rule: false }
+    }
+
+    /// Starts a provider whose users can create accounts, as they do while a sample is made.
+    pub(super) fn start_with_rule() -> Self {
+        Self { has_rule: true, ..Self::start() }
     }
 
     /// Returns the binary together with the proxy through which it reaches this provider.
@@ -49,7 +56,9 @@ impl SampleProvider {
     /// Returns the `oidc` entry for the `accounts` section of a node's configuration.
     pub(super) fn oidc_yaml(&self) -> String {
         let (issuer, ca) = (&self.provider.issuer, self.directory.path().join("ca.crt"));
-        format!("oidc: {{issuer: '{issuer}', clientId: chat, caFile: '{}'}}", ca.display())
+        let allow =
+            if self.has_rule { format!("[{{claims: {{iss: ['{issuer}']}}}}]") } else { "null".to_owned() };
+        format!("oidc: {{issuer: '{issuer}', clientId: chat, caFile: '{}', allow: {allow}}}", ca.display())
     }
 
     /// Signs in to `account` with a token whose subject is the account name. `username` is the user's current
@@ -66,11 +75,12 @@ impl SampleProvider {
         ResumableClient::from_registered(client.register(account, capabilities), account)
     }
 
-    /// Returns whether the room accepts a new token of `subject`.
+    /// Returns whether a new token of `subject` passes the room's revocations. A new user then lacks only a rule.
     ///
     /// The token is older than every revocation in a sample, because the samples are dated 2100.
     pub(super) fn accepts_token(&self, address: SocketAddr, subject: &str, username: &str) -> bool {
-        sign_in_at(address, &self.provider.token(subject, username, 300)).1.contains(" 900 ")
+        let (_, reply) = sign_in_at(address, &self.provider.token(subject, username, 300));
+        reply.contains(" 900 ") || reply.contains("admits no new users")
     }
 
     /// Tries to sign in with a different subject whose username is `account`, and returns the server's reply.

@@ -54,7 +54,7 @@ pub(super) fn settings(features: Features, provider: &SampleProvider, storage: &
         (
             ", {name: '#staff', operators: [mod], modes: m, key: sesame, flood: '50:60'}",
             format!(
-                "accounts: {{{oidc}, directory: tests/server/released_data/accounts, operators: [mod]}}\n"
+                "accounts: {{required: false, {oidc}, directory: tests/server/released_data/accounts, operators: [mod]}}\n"
             ),
         )
     } else {

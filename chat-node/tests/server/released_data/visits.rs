@@ -171,7 +171,7 @@ fn check_guest_conversations(node: SocketAddr) {
 
 fn check_identity(node: SocketAddr, provider: &SampleProvider) {
     let reply = provider.sign_in_as_other_subject(node, "ike");
-    assert!(reply.contains(" 904 "), "somebody else gets the account ike: {reply}");
+    assert!(reply.contains("belongs to somebody else"), "somebody else gets the account ike: {reply}");
     let mut ike = provider.sign_in(node, "ike", "renamed", READER_CAPABILITIES);
     assert_contains_all(&ike.history("una"), &expected_messages(&["ike", "una"]));
     ike.quit("");

@@ -39,7 +39,7 @@ pub(super) fn config_yaml(settings: &[(String, String)], accounts: &Path) -> Str
     let mut config = json!({
         "serverName": "irc.test",
         "hideAddresses": false,
-        "accounts": {"directory": accounts, "operators": []},
+        "accounts": {"required": false, "directory": accounts, "operators": []},
         "chat": {"motd": "", "limits": {}, "history": {"maxAge": "7d", "maxMessages": 10_000}},
     });
     let mut channels: BTreeMap<String, Map<String, Value>> = BTreeMap::new();

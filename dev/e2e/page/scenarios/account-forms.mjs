@@ -30,7 +30,8 @@ async function useProvider(world, { issuer }) {
   await world.outage('SIGTERM');
   const clientSecretFile = path.join(world.node.folder, 'client-secret');
   fs.writeFileSync(clientSecretFile, CLIENT.secret);
-  await world.node.start({ accounts: { oidc: { issuer, clientId: CLIENT.id, clientSecretFile } } });
+  const oidc = { issuer, clientId: CLIENT.id, clientSecretFile, allow: [{ claims: { iss: [issuer] } }] };
+  await world.node.start({ accounts: { required: false, oidc } });
   const gus = await world.joined('gus', '#incident');
   await gus.page.click('#temporary-keep');
   await gus.page.click('#account-provider');

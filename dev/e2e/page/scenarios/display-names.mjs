@@ -17,7 +17,7 @@ export async function play(world) {
   const directory = path.join(world.node.folder, 'accounts');
   fs.mkdirSync(directory);
   fs.writeFileSync(path.join(directory, 'zoe.mueller'), PASSWORD);
-  await withoutRateLimit(world, { accounts: { directory }, chat: { channels: [{ name: CHANNEL }] } });
+  await withoutRateLimit(world, { accounts: { required: false, directory }, chat: { channels: [{ name: CHANNEL }] } });
   await waitForManagedAccount(world, 'zoe-mueller');
 
   const zoe = await signIn(world, 'zoe.mueller', { channels: CHANNEL });

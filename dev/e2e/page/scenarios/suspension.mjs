@@ -14,7 +14,7 @@ const SUSPENDED = 'Your account is suspended';
 
 export async function play(world) {
   const directory = writeManagedAccounts(world, ['ann', 'ben']);
-  await withoutRateLimit(world, { accounts: { directory, operators: ['ann'] } });
+  await withoutRateLimit(world, { accounts: { required: false, directory, operators: ['ann'] } });
   for (const account of ['ann', 'ben']) await waitForManagedAccount(world, account);
   const ann = await signIn(world, 'ann', { channels: '#team' });
   await ann.isIn('#team');

@@ -39,7 +39,7 @@ export function configureTeamRoom(node) {
     network: metadata.name,
     limits: { commandBurst, commandsPerSecond, maxConnectionsPerAddress },
     chat,
-    accounts: { directory, required: accounts.required, registration: accounts.registration !== 'Closed' },
+    accounts: { directory, required: accounts.required },
     hooks: [{ ...hooks[0], tokenFile }],
     files: { publicUrl: spec.files.publicUrl },
     push: spec.push,

@@ -45,7 +45,7 @@ pub(super) async fn administrators_manage_accounts(world: &mut World) -> Result<
     let manifest =
         spec.manifest().replace("'Members only'}", "'Members only', operators: [ben], modes: m}").replace(
             "  chat:\n",
-            &format!("  chat:\n    accounts: {{secretName: {SECRET}, operators: [ann]}}\n"),
+            &format!("  chat:\n    accounts: {{secretName: {SECRET}, required: false, operators: [ann]}}\n"),
         );
     world.cluster.apply(&manifest).await?;
     room.wait_condition("Ready", "False", &[SECRET], WAIT_TIMEOUT).await?;

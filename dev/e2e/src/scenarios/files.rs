@@ -124,7 +124,7 @@ async fn delete_namespace(room: Room<'_>) -> Result<()> {
 /// Creates a room from `spec`, with the account and the public URL, and waits until it is rolled out.
 async fn create_room(room: Room<'_>, mut spec: Value) -> Result<()> {
     spec["node"] = json!({"imagePullPolicy": "Never"});
-    spec["chat"] = json!({"accounts": {"secretName": "accounts"}});
+    spec["chat"] = json!({"accounts": {"secretName": "accounts", "required": false}});
     spec["files"]["publicUrl"] = json!(PUBLIC_URL);
     room.deploy(&spec).await
 }

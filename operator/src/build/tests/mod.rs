@@ -377,7 +377,7 @@ fn managed_accounts_secret_is_mounted_with_all_keys() {
     assert_eq!(volume["secret"]["secretName"], "people");
     assert!(volume["secret"].get("items").is_none(), "new accounts would not reach the pod");
     let directory = &mount["mountPath"];
-    let expected = json!({"registration": false, "required": false, "directory": directory, "operators": ["ann", "zoe-mueller"]});
+    let expected = json!({"registration": false, "required": true, "directory": directory, "operators": ["ann", "zoe-mueller"]});
     assert_eq!(built["config"]["accounts"], expected);
 
     for (chat, problem) in [
@@ -398,6 +398,26 @@ fn managed_accounts_secret_is_mounted_with_all_keys() {
 }
 
 #[test]
+fn accounts_close_the_room_unless_the_spec_opens_it() {
+    let oidc =
+        json!({"issuer": "https://a.example", "clientId": "chat", "allow": [{"domains": ["a.example"]}]});
+    for (accounts, required, registration) in [
+        (json!({}), None, None),
+        (json!({"registration": "Closed"}), None, Some(false)),
+        (json!({"required": false}), Some(false), Some(true)),
+        (json!({"secretName": "people"}), Some(true), Some(false)),
+        (json!({"oidc": oidc}), Some(true), Some(false)),
+        (json!({"secretName": "people", "guests": "all"}), Some(true), Some(false)),
+        (json!({"secretName": "people", "guests": "all", "registration": "Open"}), Some(true), Some(true)),
+        (json!({"secretName": "people", "required": false}), Some(false), Some(true)),
+    ] {
+        let room = crate::testing::room(json!({"mode": {"stateful": {}}, "chat": {"accounts": accounts}}));
+        let written = validate(&room, &Observed::default(), &defaults()).unwrap().config.accounts;
+        assert_eq!((written.required, written.registration), (required, registration), "{accounts}");
+    }
+}
+
+#[test]
 fn nodes_reach_the_identity_provider_and_read_its_secrets() {
     let room = |accounts: &Value| {
         let room = crate::testing::room(json!({"mode": {"stateful": {}}, "chat": {"accounts": accounts}}));
@@ -406,6 +426,7 @@ fn nodes_reach_the_identity_provider_and_read_its_secrets() {
     let oidc = json!({
         "issuer": "https://login.example.org",
         "clientId": "chat",
+        "allow": [{"domains": ["example.org"]}],
         "clientSecretFrom": {"secretKeyRef": {"name": "login", "key": "secret"}},
         "caFrom": {"configMapKeyRef": {"name": "trust", "key": "root.pem"}},
     });

@@ -39,9 +39,8 @@ impl<'a> AccountProblems<'a> {
     /// Returns a `NobodyCanConnect` reason if sign-in is required, but there is neither a usable account nor
     /// an OIDC provider.
     pub(super) fn lockout_reason(&self) -> Option<ReasonAndMessage> {
-        (self.spec.required && self.spec.oidc.is_none() && self.found.is_locked_out).then(|| {
-            let message =
-                format!("nobody can connect: spec.chat.accounts.required is true, but {}", self.message());
+        (self.spec.is_required() && self.spec.oidc.is_none() && self.found.is_locked_out).then(|| {
+            let message = format!("nobody can connect: the room requires accounts, but {}", self.message());
             ReasonAndMessage::new(condition_types::NOBODY_CAN_CONNECT, message)
         })
     }

@@ -32,7 +32,7 @@ impl PinnedFeatureLevel {
             level,
             ignored_fields,
             required_level: features.into_iter().map(Feature::level).max()?,
-            accounts_required: !level.supports(Feature::Accounts) && config.accounts.required,
+            accounts_required: !level.supports(Feature::Accounts) && config.accounts.access().is_required(),
         })
     }
 
@@ -43,7 +43,7 @@ impl PinnedFeatureLevel {
         accounts_required.then(|| {
             let required_level = Feature::Accounts.level();
             let message = format!(
-                "nobody can connect: spec.chat.accounts.required is true, but the room is pinned to feature \
+                "nobody can connect: the room requires accounts, but is pinned to feature \
                  level {level}, and accounts require level {required_level}. {}, or set \
                  spec.chat.accounts.required to false",
                 raise_level_advice(required_level)

@@ -1,6 +1,7 @@
-//! Reports a room whose OIDC provider admits more users than its administrators may expect. Performs no I/O.
+//! Reports a room that admits other users than its administrators may expect. Performs no I/O.
 
 use api::{
+    Accounts,
     condition_types::{self, ConditionStatus, RoomCondition},
     reason::ReasonAndMessage,
 };
@@ -11,13 +12,30 @@ use contract::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::status::{ReconcileResult, carry_over_warning};
+use super::{
+    nodes,
+    status::{ReconcileResult, carry_over_warning},
+};
 use crate::{build, reconcile::observe::Observed};
+
+/// Returns the reason for `Stalled` if the chat nodes keep the room closed because the spec has no account settings.
+pub(super) fn missing_settings_reason(accounts: &Accounts, observed: &Observed) -> Option<ReasonAndMessage> {
+    let is_reported = nodes::up_to_date_statuses(observed).any(|node| node.lacks_account_settings);
+    (accounts.access().is_unspecified() && is_reported).then(|| {
+        ReasonAndMessage::new(
+            condition_types::ACCOUNT_SETTINGS_MISSING,
+            "the room's data comes from a room with accounts, but the spec has no account settings. The room admits no \
+             guests, and retains its earlier accounts, channels and history limits. Copy spec.chat from the original \
+             manifest, or set spec.chat.accounts.required to false to open the room and apply this spec",
+        )
+    })
+}
 
 /// Returns the `SignInUnrestricted` condition if OIDC sign-in may be open to more users than intended.
 ///
 /// This is the case if:
-/// - the room's feature level is too low for the sign-in rules to be enforced, or
+/// - the room's feature level is too low for the sign-in rules to be enforced,
+/// - the provider has no rules, or
 /// - every user of the identity provider may sign in, and account names may be derived from email addresses.
 ///
 /// `level` is the room's feature level, or `None` if no chat node is serving. The previous condition is
@@ -45,7 +63,9 @@ pub(super) fn unrestricted_condition(
     if level.is_none() && was_not_enforced {
         return previous;
     }
-    let detail = level_too_low(config, provider, level).or_else(|| names_from_addresses(provider))?;
+    let detail = level_too_low(config, provider, level)
+        .or_else(|| no_rule(provider))
+        .or_else(|| names_from_addresses(provider))?;
     Some(RoomCondition {
         type_: condition_types::SIGN_IN_UNRESTRICTED,
         status: ConditionStatus::True,
@@ -75,6 +95,18 @@ fn level_too_low(
     Some(ReasonAndMessage::new(condition_types::RULES_NOT_ENFORCED, message))
 }
 
+fn no_rule(provider: &IdentityProvider) -> Option<ReasonAndMessage> {
+    provider.allow.is_none().then(|| {
+        let message = format!(
+            "spec.chat.accounts.oidc.allow is not set. Users of {} who have an account can sign in, and their \
+             passwords never expire. New users are rejected, except by nodes older than 0.8.0. In that field, {}",
+            provider.issuer,
+            provider.missing_rule_remedy()
+        );
+        ReasonAndMessage::new(condition_types::NO_SIGN_IN_RULE, message)
+    })
+}
+
 fn names_from_addresses(provider: &IdentityProvider) -> Option<ReasonAndMessage> {
     let IdentityProvider { issuer, username_claim, .. } = provider;
     (!provider.restricts_sign_in() && may_contain_email(username_claim)).then(|| {
@@ -101,6 +133,7 @@ mod tests {
 
     fn set_provider(model: &mut Model, overrides: &Value) {
         let mut oidc = json!({"issuer": "https://accounts.google.com", "clientId": "chat"});
+        oidc["allow"] = json!([{"requireVerifiedEmail": true}]);
         oidc.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
         model.edit(|spec| spec.chat.accounts.oidc = serde_json::from_value(oidc.clone()).unwrap());
         model.settle();
@@ -143,6 +176,55 @@ mod tests {
             assert_eq!(warning.contains("spec.chat.accounts.oidc.allow, such as"), is_warned);
             assert!(condition(&model, condition_types::READY).starts_with("Serving"));
         }
+    }
+
+    #[test]
+    fn a_provider_needs_a_rule() {
+        let no_rule = json!({"allow": null});
+        let mut edited = room_with(&json!({}));
+        set_provider(&mut edited, &no_rule);
+        for model in [room_with(&no_rule), edited] {
+            let stalled = condition(&model, condition_types::STALLED);
+            assert!(stalled.contains("spec.chat.accounts.oidc.allow: is missing"), "{stalled}");
+            assert!(stalled.contains(r#"[{claims: {iss: ["https://accounts.google.com"]}}]"#), "{stalled}");
+        }
+    }
+
+    #[test]
+    fn a_room_that_runs_without_a_rule_is_maintained_and_warns() {
+        let mut model = room_with(&json!({}));
+        let mut config_map = (**model.observed.objects.config_map.as_ref().unwrap()).clone();
+        let mut deployed = build::read_config(&config_map).unwrap();
+        deployed.accounts.oidc.as_mut().unwrap().allow = None;
+        let file = serde_yaml::to_string(&deployed).unwrap();
+        config_map.data = Some([(api::names::CONFIG_FILE.into(), file)].into());
+        for config_map in [Some(config_map.into()), None] {
+            model.observed.objects.config_map = config_map;
+            set_provider(&mut model, &json!({"allow": null}));
+            assert_eq!(condition(&model, condition_types::STALLED), "");
+            assert!(condition(&model, condition_types::READY).starts_with("Serving"));
+            assert!(condition(&model, condition_types::SIGN_IN_UNRESTRICTED).starts_with("NoSignInRule"));
+        }
+    }
+
+    #[test]
+    fn a_room_that_stays_closed_is_stalled_until_the_spec_decides() {
+        let mut model = Model::new(small_room());
+        model.settle();
+        let stalled_while_nodes_report = |model: &mut Model| {
+            for view in model.observed.nodes.values_mut() {
+                if let NodeView::Reported(status) = view {
+                    status.lacks_account_settings = true;
+                }
+            }
+            model.reconcile();
+            condition(model, condition_types::STALLED)
+        };
+        let stalled = stalled_while_nodes_report(&mut model);
+        assert!(stalled.starts_with("AccountSettingsMissing"), "{stalled}");
+        assert!(stalled.contains("set spec.chat.accounts.required to false"), "{stalled}");
+        model.edit(|spec| spec.chat.accounts.required = Some(false));
+        assert_eq!(stalled_while_nodes_report(&mut model), "");
     }
 
     #[test]

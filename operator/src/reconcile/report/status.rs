@@ -92,7 +92,8 @@ pub fn status(
         .stalled
         .clone()
         .or(deadline_exceeded)
-        .or_else(|| loss.as_ref().map(|_| data_loss::stalled_reason()));
+        .or_else(|| loss.as_ref().map(|_| data_loss::stalled_reason()))
+        .or_else(|| sign_in::missing_settings_reason(&chat_room.spec.chat.accounts, observed));
     let summary = summary(&readiness, stalled.as_ref(), result);
     let message = status_message(&readiness, stalled.as_ref());
     let rolled_out = rolled_out_condition(&readiness, stalled.as_ref(), chat_room.spec.paused);

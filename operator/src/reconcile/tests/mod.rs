@@ -437,7 +437,8 @@ async fn failed_write_is_reported_during_hibernation() {
 #[tokio::test]
 async fn sign_in_warning_stays_if_the_config_map_is_rejected() {
     let server = server_with_backup(&stateful());
-    let provider = json!({"issuer": "https://accounts.google.com", "clientId": "chat"});
+    let everybody = json!([{"requireVerifiedEmail": true}]);
+    let provider = json!({"issuer": "https://accounts.google.com", "clientId": "chat", "allow": everybody});
     server.edit_room(|room| room["spec"]["chat"]["accounts"]["oidc"] = provider);
     server.reconcile().await.unwrap();
     fail(&server, "PATCH configmaps/lounge-config", 403);

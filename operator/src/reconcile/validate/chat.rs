@@ -11,7 +11,7 @@ use kube::ResourceExt;
 
 use super::{UserError, ValidationErrors};
 use crate::{
-    build::{CLIENT_SECRET_FILE, IDENTITY_PROVIDER_CA_FILE, accounts_directory},
+    build::{self, CLIENT_SECRET_FILE, IDENTITY_PROVIDER_CA_FILE, accounts_directory},
     nodes::reported_status,
     reconcile::observe::Observed,
 };
@@ -122,7 +122,7 @@ fn can_give_up_damage(id: &DeletionId, observed: &Observed) -> bool {
 pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -> config::Accounts {
     let api::Accounts {
         registration,
-        required,
+        required: _,
         secret_name,
         guests,
         oidc,
@@ -131,12 +131,13 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -
         stay_signed_in,
         offline_messages,
     } = &chat.accounts;
-    if *required && secret_name.is_none() && oidc.is_none() {
+    let is_required = chat.accounts.is_required();
+    if is_required && secret_name.is_none() && oidc.is_none() {
         let problem = "nobody could connect, because users can only register an account after connecting. \
                        Create accounts in a Secret and set secretName, or set oidc";
         errors.add("spec.chat.accounts.required", problem.into());
     }
-    if guests.is_some() && !required {
+    if guests.is_some() && !is_required {
         let problem = "requires spec.chat.accounts.required: true, because users can otherwise connect without a password";
         errors.add("spec.chat.accounts.guests", problem.into());
     }
@@ -162,9 +163,13 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -
             );
         }
     }
+    // Older nodes have other defaults, so they get the effective values. A spec without account settings is the
+    // exception: all nodes agree on its defaults, and an explicit `required: false` would open a restored room.
+    let is_specified = !chat.accounts.access().is_unspecified();
     config::Accounts {
-        registration: *registration == api::Registration::Open,
-        required: *required,
+        registration: (is_specified || registration.is_some())
+            .then(|| chat.accounts.registration() == api::Registration::Open),
+        required: is_specified.then_some(is_required),
         directory: secret_name.as_ref().map(|secret| accounts_directory(secret).into()),
         guests: guests.as_deref().map(configured_account),
         oidc: oidc.as_ref().map(|oidc| identity_provider(oidc, errors)),
@@ -221,6 +226,28 @@ pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut Vali
         path: format!("spec.chat.{}", key.trim_start_matches("chat.")),
         problem,
     }));
+}
+
+/// Rejects an identity provider without `allow`, unless the room already runs with such a provider.
+///
+/// An invalid spec would stop the operator from maintaining that room, so it gets a warning condition instead.
+pub(super) fn check_provider_has_rule(
+    config: &config::NodeConfig,
+    observed: &Observed,
+    errors: &mut ValidationErrors,
+) {
+    let Some(provider) = config.accounts.oidc.as_ref().filter(|provider| provider.allow.is_none()) else {
+        return;
+    };
+    let objects = &observed.objects;
+    let is_deployed = match objects.config_map.as_deref().and_then(build::read_config) {
+        Some(deployed) => deployed.accounts.oidc.is_some_and(|provider| provider.allow.is_none()),
+        None => objects.stateful_set.is_some() || objects.deployment.is_some(),
+    };
+    if !is_deployed {
+        errors
+            .add("spec.chat.accounts.oidc.allow", format!("is missing: {}", provider.missing_rule_remedy()));
+    }
 }
 
 /// Returns whether `name` is a valid IRC nick, by the same rules that the nodes apply.

@@ -140,6 +140,7 @@ pub fn validate(
     let stateful = stateful_settings(chat_room, observed);
     let log = log_config(mode, stateful.as_ref(), &name, &namespace, identity);
     let mut config = node_config(&chat_room.spec, &name, &namespace, log, defaults, &mut errors);
+    chat::check_provider_has_rule(&config, observed, &mut errors);
     config.chat.delete_now = chat::deletions_for_config(chat_room, observed);
     config.files = files::files_config(chat_room, observed, defaults, &mut errors);
     claim_metadata::check(mode, &mut errors);

@@ -102,6 +102,7 @@ impl Room {
             contact: Some("chat@example.org".into()),
             hide_addresses: false,
             changed_at: FileTime(START_MS),
+            is_open_by_default: false,
             ..SessionConfig::new(&NodeConfig::default(), 1)
         };
         config.access.stay_signed_in_ms = 0;
@@ -516,6 +517,7 @@ pub(crate) fn verify_token(token: &str) -> Result<ProviderUser, String> {
         issued_at_s: claims("iat=").find_map(|seconds| seconds.parse().ok()).unwrap_or(0),
     };
     Ok(ProviderUser {
+        may_create_account: true,
         subject: format!("{number}"),
         identities: vec![IdentityHash([number; 32])],
         former_identities: Vec::new(),

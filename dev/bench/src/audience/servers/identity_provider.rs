@@ -52,7 +52,8 @@ impl IdentityProvider {
 
     /// Returns the `accounts.oidc` section of a node's configuration.
     pub(super) fn node_settings(&self) -> Result<config::IdentityProvider> {
-        Ok(serde_json::from_value(json!({"issuer": self.issuer, "clientId": CLIENT_ID}))?)
+        let everybody = json!([{"claims": {"iss": [self.issuer]}}]);
+        Ok(serde_json::from_value(json!({"issuer": self.issuer, "clientId": CLIENT_ID, "allow": everybody}))?)
     }
 
     pub(super) fn id_token(&self, account: &str) -> String {

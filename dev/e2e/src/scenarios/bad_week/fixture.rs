@@ -49,7 +49,7 @@ impl<'a> RoomFixture<'a> {
             "service": {"type": "NodePort"},
             "chat": {
                 "channels": [{"name": "#lounge"}, {"name": "#ops"}],
-                "accounts": {"secretName": "people"},
+                "accounts": {"secretName": "people", "required": false},
                 "history": {"maxMessages": 50_000},
             },
             "backup": {

@@ -86,9 +86,7 @@ fn deadlines_stay_while_no_node_reports() {
 #[test]
 fn secret_without_usable_accounts_is_reported_and_can_make_the_room_unready() {
     let mut model = serving();
-    model.edit(|spec| {
-        (spec.chat.accounts.secret_name, spec.chat.accounts.required) = (Some("people".into()), true);
-    });
+    model.edit(|spec| spec.chat.accounts.secret_name = Some("people".into()));
     model.settle();
     let reading = |usable, is_locked_out| {
         let problems =

@@ -336,7 +336,10 @@ fn settings_that_a_held_feature_level_ignores_are_reported() {
         model.settle();
         assert_eq!((ignored(&model), &*model.status().summary), (None, "Serving"), "nothing needs accounts");
 
-        model.edit(|spec| spec.chat.accounts.secret_name = Some("people".into()));
+        model.edit(|spec| {
+            spec.chat.accounts.secret_name = Some("people".into());
+            spec.chat.accounts.required = Some(false);
+        });
         model.settle();
         let message = ignored(&model).unwrap();
         for part in ["level 2", "spec.chat.accounts.secretName", "Set spec.node.featureLevel to 3"] {
@@ -344,15 +347,11 @@ fn settings_that_a_held_feature_level_ignores_are_reported() {
         }
         assert_eq!(model.status().summary, "Serving", "people connect without accounts");
 
-        model.edit(|spec| spec.chat.accounts.required = true);
+        model.edit(|spec| spec.chat.accounts.required = None);
         model.settle();
         let status = model.status();
         assert_eq!(status.summary, "NobodyCanConnect");
-        assert!(
-            status.message.contains("nobody can connect: spec.chat.accounts.required"),
-            "{}",
-            status.message
-        );
+        assert!(status.message.contains("set spec.chat.accounts.required to false"), "{}", status.message);
         assert_eq!(find(&status.conditions, condition_types::READY).unwrap().status, "False");
 
         model.edit(|spec| spec.node.feature_level = Some(3));
@@ -368,7 +367,6 @@ fn reached_feature_level_cannot_be_held_back() {
     model.edit(|spec| {
         spec.node.feature_level = Some(2);
         spec.chat.accounts.secret_name = Some("people".into());
-        spec.chat.accounts.required = true;
     });
     model.settle();
     assert_eq!(model.status().summary, "Serving");

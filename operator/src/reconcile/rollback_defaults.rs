@@ -1,10 +1,10 @@
 //! Writes defaults into the spec of a room whose feature level is held for a rollback.
 //!
-//! The operator of release 0.7.0 fills a missing field with its own default, which would shorten the room's history. The
-//! fields that this module adds mean the same to both releases. They stay when the hold ends, as the API server's
+//! The operator of release 0.7.0 fills a missing field with its own default, which would shorten the room's history or
+//! open the room. The fields that this module adds mean the same to both releases. They stay when the hold ends, as the API server's
 //! defaults do.
 
-use api::{ChatRoom, names};
+use api::{ChatRoom, Registration, names};
 use chat_features::{Feature, FeatureLevel};
 use contract::config::HistorySettings;
 use kube::{
@@ -27,8 +27,17 @@ fn missing_fields(room: &ChatRoom, defaults: &Defaults) -> Option<Value> {
         return None;
     }
     let chat = &room.spec.chat;
-    let safe_defaults =
-        [("history", json!(chat.history), json!(HistorySettings::default().with_explicit_limits()))];
+    let mut closed = json!({});
+    if chat.accounts.is_required() {
+        closed["required"] = true.into();
+    }
+    if chat.accounts.registration() == Registration::Closed {
+        closed["registration"] = json!(Registration::Closed);
+    }
+    let safe_defaults = [
+        ("history", json!(chat.history), json!(HistorySettings::default().with_explicit_limits())),
+        ("accounts", json!(chat.accounts), closed),
+    ];
     let mut missing = Map::new();
     for (section, present, mut fields) in safe_defaults {
         let unset = fields.as_object_mut()?;
@@ -78,4 +87,35 @@ pub(super) async fn write(
         current = patch(json!({})).await?;
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{defaults, room};
+
+    fn fields_for(feature_level: Option<u16>, chat: &Value) -> Option<Value> {
+        let room =
+            room(json!({"mode": {"stateful": {}}, "node": {"featureLevel": feature_level}, "chat": chat}));
+        missing_fields(&room, &defaults())
+    }
+
+    #[test]
+    fn a_held_room_gets_the_defaults_that_a_rollback_would_change() {
+        let chat = json!({"history": {"maxAge": "90d"}, "accounts": {"secretName": "people"}});
+        let expected = json!({
+            "history": {"maxMessages": 10_000_000, "maxBytes": "1024Ti"},
+            "accounts": {"required": true, "registration": "Closed"},
+        });
+        assert_eq!(fields_for(Some(8), &chat), Some(expected));
+        assert_eq!((fields_for(Some(9), &chat), fields_for(None, &chat)), (None, None));
+    }
+
+    #[test]
+    fn an_open_room_with_its_own_limits_is_not_changed() {
+        let history = json!({"maxAge": "90d", "maxMessages": 5, "maxBytes": "1Gi"});
+        for accounts in [json!({}), json!({"secretName": "people", "required": false})] {
+            assert_eq!(fields_for(Some(8), &json!({"history": history, "accounts": accounts})), None);
+        }
+    }
 }

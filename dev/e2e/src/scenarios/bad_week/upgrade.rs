@@ -2,7 +2,7 @@
 //! messages.
 
 use anyhow::{Context, Result, ensure};
-use clients::group::ClientGroup;
+use clients::{group::ClientGroup, irc::Connection};
 use serde_json::{Value, json};
 
 use super::{WAIT_TIMEOUT, rollback::Release};
@@ -10,6 +10,7 @@ use crate::{
     room::{OPERATOR_NAMESPACE, Room},
     scenarios::{
         World,
+        accounts::sign_in,
         install::{install_crds, install_operator},
         monitoring::code_blocks,
     },
@@ -17,6 +18,7 @@ use crate::{
 };
 
 const REPLICAS: u64 = 3;
+const PASSWORD: &str = "correct-horse";
 const OPERATOR_RELEASE: &str = "chatroom-operator";
 
 /// A room, and the clients that use it throughout the scenario.
@@ -41,6 +43,7 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
         RoomWithClients::start(world, "old-stateless", json!({"stateless": {"store": {"managed": {}}}}))
             .await?,
     ];
+    let private = create_room_with_accounts(world).await?;
     let old_level = rooms[0].feature_level().await?;
     let new_level = chat_features::FeatureLevel::SUPPORTED.0.into();
     ensure!(
@@ -65,6 +68,9 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
         let command = format!("kubectl apply --server-side --dry-run=server --filename - <<< '{limit}'");
         cluster.run("bash", &["-c", &command], WAIT_TIMEOUT).await.context("a later limit conflicts")?;
     }
+    adopt_new_defaults(private).await?;
+    private.wait_for_field("/spec/chat/accounts/required", true.into(), WAIT_TIMEOUT).await?;
+    check_only_accounts_connect(private, &world.node_image).await.context("after the upgrade")?;
 
     cluster.helm(&["rollback", OPERATOR_RELEASE, "1", "--namespace", OPERATOR_NAMESPACE, "--wait"]).await?;
     check_rooms(&mut rooms, &old_image, old_level).await.context("after the rollback")?;
@@ -74,6 +80,7 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
             status["history"]["maxSize"] == "1048576Gi" && status["pendingDeletions"].is_null();
         ensure!(keeps_history, "the rollback shortens the history of {}: {status}", room.name);
     }
+    check_only_accounts_connect(private, &old_image).await.context("after the rollback")?;
     let owners =
         ["get", "pvc/data-old-stateless-store-0", "--output=jsonpath={.metadata.ownerReferences[*].name}"];
     let owners = rooms[1].room.kubectl(&owners).await?;
@@ -89,6 +96,53 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     }
     cluster.delete_namespaces(&[world.namespace]).await?;
     Ok(summary)
+}
+
+/// Creates a room with a managed account, which the former defaults leave open to guests.
+async fn create_room_with_accounts(world: &World) -> Result<Room<'_>> {
+    let room = world.room(world.namespace, "old-accounts");
+    room.kubectl(&["create", "secret", "generic", "people", &format!("--from-literal=ann={PASSWORD}")])
+        .await?;
+    let manifest = json!({
+        "apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom",
+        "metadata": {"name": room.name, "namespace": room.namespace},
+        "spec": {"mode": {"stateful": {"tolerate": {"nodeFailures": 0}}}, "chat": {"accounts": {"secretName": "people"}}},
+    });
+    room.cluster.apply(&manifest.to_string()).await?;
+    room.wait_ready(WAIT_TIMEOUT).await?;
+    Ok(room)
+}
+
+/// Waits until `room` runs `image`, and checks that it admits its account but no guest.
+async fn check_only_accounts_connect(room: Room<'_>, image: &str) -> Result<()> {
+    wait_for_image(room, image, 1).await?;
+    let endpoints = watch_ready_endpoints(room.cluster, room.namespace, room.name);
+    let can_sign_in = async || {
+        let Some(endpoint) = endpoints.next() else { return Ok(Err("no node is ready".to_owned())) };
+        let connection = sign_in(endpoint.address, "ann", PASSWORD).await.ok().flatten();
+        Ok(connection.map(|_| endpoint.address).ok_or_else(|| "ann cannot sign in".to_owned()))
+    };
+    let address = room.cluster.wait_until("ann can sign in", WAIT_TIMEOUT, can_sign_in).await?;
+    let mut guest = Connection::open(address, WAIT_TIMEOUT).await?;
+    guest.send("NICK stranger").await?;
+    guest.send("USER stranger 0 * :stranger").await?;
+    let reply = guest.wait_for_reply(&["001", "464", "FAIL", "ERROR"], WAIT_TIMEOUT).await?;
+    ensure!(reply.verb != "001", "a guest has connected to {}", room.name);
+    Ok(())
+}
+
+/// Waits until `room` is rolled out, and has `replicas` pods that run `image`.
+async fn wait_for_image(room: Room<'_>, image: &str, replicas: u64) -> Result<()> {
+    let all_pods_have_image = async || {
+        let pods = room.pods().await?;
+        let images: Vec<_> = pods.iter().map(|pod| &pod["spec"]["containers"][0]["image"]).collect();
+        let is_done = images.len() as u64 == replicas && images.iter().all(|found| *found == image);
+        Ok(if is_done { Ok(()) } else { Err(format!("{images:?}")) })
+    };
+    room.cluster.wait_until(&format!("all pods run {image}"), WAIT_TIMEOUT, all_pods_have_image).await?;
+    room.wait_nodes(replicas, WAIT_TIMEOUT).await?;
+    room.wait_rolled_out().await?;
+    Ok(())
 }
 
 /// Runs the changelog's command that replaces the old defaults in a stored ChatRoom.
@@ -140,15 +194,7 @@ impl<'a> RoomWithClients<'a> {
 
     async fn check(&mut self, image: &str, level: u64) -> Result<String> {
         let room = self.room;
-        let all_pods_have_image = async || {
-            let pods = room.pods().await?;
-            let images: Vec<_> = pods.iter().map(|pod| &pod["spec"]["containers"][0]["image"]).collect();
-            let is_done = images.len() as u64 == REPLICAS && images.iter().all(|found| *found == image);
-            Ok(if is_done { Ok(()) } else { Err(format!("{images:?}")) })
-        };
-        room.cluster.wait_until(&format!("all pods run {image}"), WAIT_TIMEOUT, all_pods_have_image).await?;
-        room.wait_nodes(REPLICAS, WAIT_TIMEOUT).await?;
-        room.wait_rolled_out().await?;
+        wait_for_image(room, image, REPLICAS).await?;
         room.wait_for_field("/status/featureLevel", level.into(), WAIT_TIMEOUT).await?;
         self.clients.wait_progress(WAIT_TIMEOUT).await?;
         self.clients.check(WAIT_TIMEOUT).await

@@ -160,7 +160,7 @@ impl JobRunner {
         if lacks_account_settings && !self.warnings.lacks_account_settings {
             tracing::warn!(
                 "the room's data comes from a room with accounts, but this node's configuration has no account settings. \
-                 The room admits no guests, and retains its earlier accounts, channels and history limits. Start the node \
+                 The room stays closed, and retains its earlier accounts, channels and history limits. Start the node \
                  with the room's original configuration, or set accounts.required: false to open the room and apply \
                  this configuration"
             );

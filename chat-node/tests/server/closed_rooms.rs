@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path};
 
+use chat_features::Feature;
+
 use crate::{
     backup::commands::{backup_command, restore_command, run_command},
     client::Client,
@@ -122,4 +124,27 @@ fn restore_without_account_settings(level: &str) {
         let status = node.status();
         !status.lacks_account_settings && status.pending_deletions.is_some()
     });
+}
+
+#[test]
+fn closed_registration_does_not_open_without_account_settings() {
+    let directory = temp_dir();
+    let data = directory.path().join("data");
+    let node = Node::start_with(
+        &data,
+        &config_with_accounts(directory.path(), "required: false, registration: false"),
+    );
+    wait_until("the room stores its policy", || {
+        node.status().feature_level.supports(Feature::ReplicatedAccess)
+    });
+    connect_with_password(&node, "ann");
+    node.kill();
+
+    let node = Node::start_with(&data, NO_RATE_LIMIT);
+    wait_until("the node reports the missing settings", || node.status().lacks_account_settings);
+    assert_eq!(node.status().pending_deletions, None);
+    let mut guest = Client::registered(&node, "gus");
+    guest.send("NS REGISTER battery-staple");
+    let reply = guest.wait_any(&[" 900 ", "Only administrators can create this account"]);
+    assert!(!reply.contains(" 900 "), "{reply}");
 }

@@ -90,7 +90,7 @@ pub struct Accounts {
     pub registration: Option<Registration>,
 
     /// Whether an account is required to connect. Defaults to true with `secretName` or `oidc`, and cannot be
-    /// true without them. A room that has required accounts opens only with an explicit false.
+    /// true without them. A room that once required accounts opens only with an explicit false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub required: Option<bool>,
 

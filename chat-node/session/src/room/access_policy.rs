@@ -26,11 +26,18 @@ impl RoomView {
         }
     }
 
-    /// Returns whether the room has required accounts, and this node's configuration has no account settings. The room
-    /// then retains its policy and its settings.
+    /// Returns whether the room was closed, and this node's configuration has no account settings. The room then retains
+    /// its policy and its settings.
+    ///
+    /// A room also counts as closed if it admits guests, but only its administrators or its provider create accounts.
     pub(crate) fn lacks_account_settings(&self) -> bool {
         match self.replicas.directory().access_policy() {
-            Some((_, policy)) => self.config.is_open_by_default && policy.account_required,
+            Some((_, policy)) => {
+                let has_account_source = policy.has_account_files || !policy.sign_in_rules.issuer.is_empty();
+                let is_closed =
+                    policy.account_required || (has_account_source && !policy.account_registration);
+                self.config.is_open_by_default && is_closed
+            }
             None => self.inferred_policy.is_some(),
         }
     }
@@ -49,6 +56,11 @@ impl RoomView {
             has_account_files: true,
             ..self.config.access.clone()
         });
+    }
+
+    /// Returns whether the room's sign-in rules are unknown, because the policy in force is only inferred.
+    pub(super) fn is_policy_inferred(&self) -> bool {
+        self.inferred_policy.is_some() && self.replicas.directory().access_policy().is_none()
     }
 
     pub(crate) fn set_config(&mut self, config: SessionConfig) {

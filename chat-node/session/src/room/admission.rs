@@ -102,6 +102,9 @@ impl RoomView {
     /// Returns whether the account needs no claims, or its recorded claims are unexpired and match an `allow` rule.
     fn has_allowed_claims(&self, account: &Account) -> bool {
         let rules = &self.access().sign_in_rules;
+        if account.kind == AccountKind::Identified && self.is_policy_inferred() {
+            return false;
+        }
         rules.allow.is_empty()
             || account.kind != AccountKind::Identified
             || self.unexpired_claims(account).is_some_and(|facts| rules.admits(facts))

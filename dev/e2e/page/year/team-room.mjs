@@ -26,7 +26,8 @@ const agent = new http.Agent({ keepAlive: true, maxSockets: MAX_CONCURRENT_POSTS
  */
 export function configureTeamRoom(node) {
   const { metadata, spec } = parse(fs.readFileSync(EXAMPLE, 'utf8'));
-  const { accounts, hooks, ...chat } = spec.chat;
+  const { hooks, ...chat } = spec.chat;
+  delete chat.accounts;
   const { commandBurst, commandsPerSecond, maxConnectionsPerAddress } = spec.node;
 
   const directory = path.join(node.folder, 'accounts');
@@ -39,7 +40,7 @@ export function configureTeamRoom(node) {
     network: metadata.name,
     limits: { commandBurst, commandsPerSecond, maxConnectionsPerAddress },
     chat,
-    accounts: { directory, required: accounts.required },
+    accounts: { directory },
     hooks: [{ ...hooks[0], tokenFile }],
     files: { publicUrl: spec.files.publicUrl },
     push: spec.push,

@@ -24,8 +24,8 @@ pub(super) fn missing_settings_reason(accounts: &Accounts, observed: &Observed) 
     (accounts.access().is_unspecified() && is_reported).then(|| {
         ReasonAndMessage::new(
             condition_types::ACCOUNT_SETTINGS_MISSING,
-            "the room's data comes from a room with accounts, but the spec has no account settings. The room admits no \
-             guests, and retains its earlier accounts, channels and history limits. Copy spec.chat from the original \
+            "the room's data comes from a room with accounts, but the spec has no account settings. The room stays \
+             closed, and retains its earlier accounts with their passwords, channels and history limits. Copy spec.chat from the original \
              manifest, or set spec.chat.accounts.required to false to open the room and apply this spec",
         )
     })

@@ -120,9 +120,10 @@ async fn check_only_accounts_connect(room: Room<'_>, image: &str) -> Result<()> 
     let can_sign_in = async || {
         let Some(endpoint) = endpoints.next() else { return Ok(Err("no node is ready".to_owned())) };
         let connection = sign_in(endpoint.address, "ann", PASSWORD).await.ok().flatten();
-        Ok(connection.map(|_| endpoint.address).ok_or_else(|| "ann cannot sign in".to_owned()))
+        Ok(connection.map(drop).ok_or_else(|| "ann cannot sign in".to_owned()))
     };
-    let address = room.cluster.wait_until("ann can sign in", WAIT_TIMEOUT, can_sign_in).await?;
+    room.cluster.wait_until("ann can sign in", WAIT_TIMEOUT, can_sign_in).await?;
+    let address = endpoints.next().context("no node is ready")?.address;
     let mut guest = Connection::open(address, WAIT_TIMEOUT).await?;
     guest.send("NICK stranger").await?;
     guest.send("USER stranger 0 * :stranger").await?;

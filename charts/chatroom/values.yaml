@@ -63,9 +63,8 @@ chat:
       # flood: "5:10"       # each member may send at most 5 messages in 10 seconds
       # modes: m            # modes that are always set; m: only operators and voiced users may speak
       # key: sesame         # key that users need to join the channel
-  # keepChannels: true             # channels that accounts create stay when everybody has left
   # limits:
-  #   registeredChannelsPerAccount: 50  # open kept channels that one account may create
+  #   registeredChannelsPerAccount: 500  # open kept channels that one account may create
   # hooks:                         # incoming webhooks in Slack's format, at /hooks/TOKEN on the web port
   #   - name: alertmanager         # also the key of the hook's token in the Secret
   #     channel: "#lounge"         # one of the channels above

@@ -48,10 +48,8 @@ spec:
     channels:
       - {name: "#general", topic: Welcome to the team}
       - {name: "#alerts", topic: Alerts from Alertmanager}
-    keepChannels: true              # channels that users create stay when everybody has left
-    limits:                         # archived channels count against neither limit
+    limits:                         # archived channels do not count
       channelsPerUser: 500
-      registeredChannelsPerAccount: 500
     accounts:
       secretName: team-accounts     # one key per user; for single sign-on, see docs/chat/sso.md
       operators: [ann]

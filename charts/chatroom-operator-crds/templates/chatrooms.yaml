@@ -1059,8 +1059,8 @@ spec:
                     type: string
                   keepChannels:
                     description: |-
-                      Whether a channel that a signed-in user creates from any client is kept, with its history, after its
-                      last member leaves. In the web client, the user chooses. Defaults to false. Requires feature level 6.
+                      Whether a channel that an account creates or writes in is kept, with its history, after its last member
+                      leaves. In the web client, the user who creates a channel chooses. Defaults to true.
                     type: boolean
                   limits:
                     default:
@@ -1121,7 +1121,7 @@ spec:
                       registeredChannelsPerAccount:
                         description: |-
                           Maximum number of registered or kept channels that one account may be the founder of. Archived channels do
-                          not count. Defaults to 50. Set the same value on every node.
+                          not count. Defaults to 500. Set the same value on every node.
                         maximum: 10000.0
                         minimum: 1.0
                         type: integer
@@ -3778,6 +3778,7 @@ spec:
                         - Account: an account whose entry in the accounts Secret is missing or blank.
                         - ReplacedAccount: an account whose name was taken by a new entry in that Secret.
                         - Channel: a channel that is no longer declared.
+                        - DroppedChannel: a channel that its founder or a server operator dropped.
                         - History: messages that exceed a lowered history limit.
                       type: string
                     name:

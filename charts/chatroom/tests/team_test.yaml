@@ -2,12 +2,11 @@ suite: recommended values for a team
 release: {name: team, namespace: chat}
 values: [../values-team.yaml]
 tests:
-  - it: creates a replicated room with kept channels and a hook
+  - it: creates a replicated room with a hook
     template: chatroom.yaml
     asserts:
       - equal: {path: spec.mode.stateful.tolerate.nodeFailures, value: 1}
       - equal: {path: spec.mode.stateful.replaceAfter, value: 5m}
-      - equal: {path: spec.chat.keepChannels, value: true}
       - equal: {path: spec.chat.hooks, value: [{name: alertmanager, channel: "#alerts"}]}
 
   - it: archives the log, and restores it if the room is created again

@@ -135,7 +135,7 @@ pub struct ChatLimits {
     pub channels_per_user: u16,
 
     /// Maximum number of registered or kept channels that one account may be the founder of. Archived channels do
-    /// not count. Defaults to 50. Set the same value on every node.
+    /// not count. Defaults to 500. Set the same value on every node.
     // Omitted when unset, because nodes of earlier versions reject the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = ranges::REGISTERED_CHANNELS.min, max = ranges::REGISTERED_CHANNELS.max)))]
@@ -175,7 +175,7 @@ pub const CHANNEL_FLAGS: &str = "CHMRimnstu";
 const MAX_TEXT_LENGTH_IN_CRD: u16 = 400;
 
 /// The value of `registeredChannelsPerAccount` if it is not set.
-pub const DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 50;
+pub const DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT: u16 = 500;
 
 impl<Duration> Default for HistorySettings<Duration> {
     fn default() -> Self {

@@ -485,10 +485,8 @@ pub struct ChatSettings {
     /// Permanent channels, which exist even when they have no members.
     #[serde(deserialize_with = "deny_unknown_fields::deny_unknown_in_each")]
     pub channels: Vec<DeclaredChannel>,
-    /// Whether a channel that a signed-in user creates from any client is kept, with its history, after its
-    /// last member leaves. Set the same value on every node. Requires feature level 6.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    /// Whether a channel that an account creates or writes in is kept, with its history, after its last member
+    /// leaves. Set the same value on every node.
     pub keep_channels: bool,
     #[serde(deserialize_with = "deny_unknown_fields::deny_unknown")]
     pub history: HistorySettings,
@@ -597,7 +595,7 @@ impl Default for ChatSettings {
         Self {
             motd: "Welcome.".into(),
             channels: Vec::new(),
-            keep_channels: false,
+            keep_channels: true,
             history: HistorySettings::default(),
             limits: ChatLimits::default(),
             deletion_grace_period: DEFAULT_GRACE_PERIOD,
@@ -642,7 +640,6 @@ mod tests {
             "hooks",
             "files",
             "push",
-            "keepChannels",
             "registeredChannelsPerAccount",
         ] {
             assert!(

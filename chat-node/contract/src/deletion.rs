@@ -1,4 +1,4 @@
-//! Pending deletions: data that was removed from the settings and is kept for a grace period.
+//! Pending deletions: data that was removed from the settings, or dropped, and is kept for a grace period.
 //!
 //! A node lists them in its status, and an administrator can confirm them by ID to delete the data early.
 
@@ -53,6 +53,8 @@ pub enum DeletionKind {
     /// An account that was replaced by a managed account (an account defined by the administrator) with the
     /// same name.
     ReplacedAccount,
+    /// A channel that its founder or a server operator dropped, and that has no members.
+    DroppedChannel,
     /// An unknown kind, reported by a node of a newer version.
     #[serde(other)]
     Other,
@@ -62,7 +64,8 @@ pub enum DeletionKind {
 /// expires. Its format is `SUBJECT@TIME`.
 ///
 /// It matches only deletions that became pending at or before `TIME`. An ID that is left in the configuration
-/// therefore cannot confirm a later, accidental deletion.
+/// therefore cannot confirm a later, accidental deletion. The ID of a channel matches only that exact time, because an
+/// earlier channel with the same name may be awaiting deletion too.
 ///
 /// An ID of the form `damage:SHARD-CRC@TIME` instead gives up the damaged blocks of exactly one chunk of
 /// history. Its `TIME` is the timestamp of the chunk's newest message.
@@ -79,7 +82,7 @@ impl DeletionId {
         let subject = match kind {
             DeletionKind::History => SUBJECT_HISTORY.to_owned(),
             DeletionKind::Account | DeletionKind::ReplacedAccount => format!("{ACCOUNT_PREFIX}{name}"),
-            DeletionKind::Channel | DeletionKind::Other => name.to_owned(),
+            DeletionKind::Channel | DeletionKind::DroppedChannel | DeletionKind::Other => name.to_owned(),
         };
         Self { subject, since_ms }
     }
@@ -99,8 +102,11 @@ impl DeletionId {
     }
 
     pub fn confirms(&self, pending: &Self) -> bool {
-        (self.subject == SUBJECT_ALL || self.subject.eq_ignore_ascii_case(&pending.subject))
-            && pending.since_ms <= self.since_ms
+        let is_same_subject = self.subject.eq_ignore_ascii_case(&pending.subject);
+        if self.subject.starts_with('#') {
+            return is_same_subject && pending.since_ms == self.since_ms;
+        }
+        (self.subject == SUBJECT_ALL || is_same_subject) && pending.since_ms <= self.since_ms
     }
 }
 
@@ -176,6 +182,9 @@ impl PendingDeletion {
                 format!("messages beyond the lowered history limits (until then: {name})")
             }
             DeletionKind::Channel => format!("the history of {name}, which is no longer declared"),
+            DeletionKind::DroppedChannel => {
+                format!("the dropped channel {name}, which /msg ChanServ RESTORE {name} brings back")
+            }
             DeletionKind::Account => {
                 format!("the account {name}, which is locked: its entry is missing or blank")
             }
@@ -201,6 +210,7 @@ mod tests {
             [false; 5]
         );
         let channel = DeletionId::new(DeletionKind::Channel, "#a@b", 7);
+        assert!(!DeletionId::new(DeletionKind::DroppedChannel, "#a@b", 8).confirms(&channel));
         assert_eq!(channel.to_string().parse(), Ok(channel));
         for text in ["all", "ann@5", "all@now", "damage:1@5", ""] {
             assert!(text.parse::<DeletionId>().is_err(), "{text}");

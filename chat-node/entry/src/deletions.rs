@@ -14,7 +14,7 @@ pub const INITIAL_GRACE_PERIOD_MS: u64 = 7 * 86_400_000;
 pub enum DeletionTarget {
     /// An account that was locked, or whose name was given to another account. Holds the case-folded name.
     Account(String),
-    /// A preconfigured channel that was removed from the settings.
+    /// A channel that was removed from the settings, or that was dropped and has ended.
     Channel(ChannelId),
     /// The messages that exceed the history limits after those limits were lowered.
     History,

@@ -225,6 +225,11 @@ features! {
     UnlimitedHistory = 9,
     /// Without `maxBytes`, a flood gets only a [share of the storage](limits.md#floods-without-a-size-limit).
     CapacityShares = 9,
+    /// A guest's channel [is kept](../chat/chatting.md#keep-a-channel) once an account writes there. Every registered channel is
+    /// kept, and unused channels make room at a limit.
+    ChannelAdoption = 9,
+    /// A dropped channel [can be restored](../chat/chatting.md#delete-or-rename-a-channel) during the grace period.
+    RestorableChannels = 9,
 }
 
 #[cfg(test)]

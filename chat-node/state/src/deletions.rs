@@ -2,7 +2,8 @@
 //! in time.
 //!
 //! This file contains the parts that all shards share: deadlines, the grace period and lowered history
-//! limits. Accounts are handled in `directory/managed_accounts.rs`, and channels in `channels/declared.rs`.
+//! limits. Accounts are handled in `directory/managed_accounts.rs`, and channels in `channels/declared.rs`
+//! and `channels/dropped.rs`.
 //! An expired deadline deletes nothing by itself: a background job must propose
 //! [`CommonCommand::Delete`](crate::command::CommonCommand::Delete).
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chat_features::Feature;
+use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -211,7 +211,7 @@ impl CommonState {
 
     /// Counts an applied proposal if it is a change by a user.
     pub(crate) fn count_user_change(&mut self, proposal: &Proposal, event: &EventKind) {
-        if self.level.supports(Feature::Provenance) && is_user_change(proposal, event) {
+        if self.level.supports(Feature::Provenance) && is_user_change(proposal, event, self.level) {
             self.user_changes.add(self.lineage(), 1);
         }
     }
@@ -221,7 +221,7 @@ impl CommonState {
 ///
 /// Connecting, signing in, joining and reading are not changes, so an administrator can inspect a restored copy.
 /// The result is part of the state, so changing this function needs a new feature level.
-fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
+fn is_user_change(proposal: &Proposal, event: &EventKind, level: FeatureLevel) -> bool {
     if let EventKind::Message { number, .. } = event {
         let is_stored_in_history = *number != 0;
         return is_stored_in_history;
@@ -231,7 +231,9 @@ fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
         Command::Directory(DirectoryCommand::RegisterBeforeOpen { .. }) => true,
         // Background jobs propose some of the commands below too.
         _ if proposal.origin.is_none() => false,
-        Command::Channel(_) => UserAction::of(&proposal.command).is_some_and(changes_channel),
+        Command::Channel(_) => {
+            UserAction::of(&proposal.command).is_some_and(|action| changes_channel(action, level))
+        }
         Command::Directory(command) => matches!(
             command,
             DirectoryCommand::RegisterAccount { .. }
@@ -251,15 +253,16 @@ fn is_user_change(proposal: &Proposal, event: &EventKind) -> bool {
     }
 }
 
-fn changes_channel(action: UserAction<'_>) -> bool {
+fn changes_channel(action: UserAction<'_>, level: FeatureLevel) -> bool {
     match action {
-        UserAction::Join(join) => join.founder.is_some(),
+        UserAction::Join(join) => join.founder.is_some() && !level.supports(Feature::ChannelAdoption),
         UserAction::Part { .. } | UserAction::Invite(_) => false,
         UserAction::Message { .. }
         | UserAction::Redact(_)
         | UserAction::SetTopic { .. }
         | UserAction::Kick(_)
         | UserAction::KickAbsent { .. }
+        | UserAction::Restore { .. }
         | UserAction::Mode { .. }
         | UserAction::Register { .. }
         | UserAction::Keep { .. }

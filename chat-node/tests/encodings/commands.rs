@@ -494,6 +494,9 @@ fn channel_commands() -> Vec<ChannelCommand> {
             requested_rank: Some(MemberRank::Voice),
             by: "irc.test".into(),
         })),
+        ChannelCommand::Adopt { channel, founder: Some(account("ann")) },
+        ChannelCommand::RemoveUnusedChannel { channel },
+        ChannelCommand::Restore { channel, by: account("ann"), name: "#team".into() },
     ]
 }
 

@@ -93,6 +93,7 @@ fn a_room_logs_each_event_once_at_any_log_level() {
         "account.suspend success ann ben",
         "channel.create success ann -",
         "channel.invite success ann ben",
+        "channel.rank success - ann",
         "operator.grant success ann -",
         "operator.revoke success - ann",
         "server.setting success - accounts.operators",

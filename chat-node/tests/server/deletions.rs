@@ -184,15 +184,14 @@ fn an_invalid_password_file_changes_nothing_and_is_reported_once() {
 
 #[test]
 #[ignore = "slow"]
-fn an_account_is_deleted_with_its_channels_after_the_grace_period() {
+fn an_account_is_deleted_without_its_channels_after_the_grace_period() {
     let fixture = Fixture::start("", "deletionGracePeriod: 2s");
     fixture.create_olgas_data();
     fs::remove_file(fixture.accounts_dir.join("olga")).expect("removed");
     let mut guest = fixture.guest("witness");
     wait_until("the account is gone", || service_info(&mut guest, "NickServ", "olga").contains("no account"));
-    wait_until("its channel is gone", || {
-        !service_info(&mut guest, "ChanServ", "#olgas").contains("registered by")
-    });
+    let info = service_info(&mut guest, "ChanServ", "#olgas");
+    assert!(info.contains("That account has been deleted. The channel is kept"), "{info}");
 }
 
 #[test]

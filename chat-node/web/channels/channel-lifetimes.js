@@ -67,14 +67,14 @@ export class ChannelLifetimes {
   }
 
   /**
-   * Returns the JOIN commands for the start of a session. A rejoin never creates a kept channel, whatever the
-   * room's default is: a channel that has disappeared was temporary, or was dropped deliberately.
+   * Returns the JOIN commands for the start of a session. If a rejoin creates a channel, the room's default
+   * decides whether it is kept.
    * @param {string[]} names
    */
   automaticJoinLines(names) {
     const requested = names.filter((name) => this.#firstJoins.has(keyOf(name)));
     const rejoined = names.filter((name) => !this.#firstJoins.has(keyOf(name)));
-    return [...this.joinLines(requested, true), ...this.joinLines(rejoined, false)];
+    return [...this.joinLines(requested, true), ...joinLines(this.#session.state(), rejoined)];
   }
 
   /**

@@ -15,7 +15,7 @@ import { AUDITORIUM_MODE } from './on-demand-members.js';
 const LIFETIMES = {
   temporary: { title: 'Temporary channel', text: 'It is deleted with its messages when the last person leaves.' },
   kept: { title: 'Kept channel', text: 'It stays, with its messages and members, when everybody is offline.' },
-  registered: { title: 'Registered channel', text: 'It stays for as long as its founder’s account exists.' },
+  registered: { title: 'Registered channel', text: 'It stays until its founder drops it.' },
   declared: { title: 'Permanent channel', text: 'It is part of this server’s configuration.' },
 };
 

@@ -48,9 +48,9 @@ test('a new channel is kept unless the user chooses a temporary one', () => {
   assert.deepEqual(keepTags(page), { '#kept': 'yes', '#brief': 'no' });
 });
 
-test('a rejoin does not create a kept channel, even if the address of the page lists it', () => {
+test('a rejoin leaves the lifetime to the room, even if the address of the page lists it', () => {
   const tab = nextTab(inChannel('temporary'), { link: ['#inc', '#new'] });
-  assert.deepEqual(keepTags(tab), { '#new': 'yes', '#inc': 'no' });
+  assert.deepEqual(keepTags(tab), { '#new': 'yes', '#inc': undefined });
 });
 
 test('the user is told once that a channel was deleted and created again', () => {

@@ -40,8 +40,8 @@ pub struct Chat {
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub channels: Vec<DeclaredChannel>,
 
-    /// Whether a channel that a signed-in user creates from any client is kept, with its history, after its
-    /// last member leaves. In the web client, the user chooses. Defaults to false. Requires feature level 6.
+    /// Whether a channel that an account creates or writes in is kept, with its history, after its last member
+    /// leaves. In the web client, the user who creates a channel chooses. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_channels: Option<bool>,
 

@@ -209,6 +209,7 @@ pub struct PendingDeletion {
     /// - Account: an account whose entry in the accounts Secret is missing or blank.
     /// - ReplacedAccount: an account whose name was taken by a new entry in that Secret.
     /// - Channel: a channel that is no longer declared.
+    /// - DroppedChannel: a channel that its founder or a server operator dropped.
     /// - History: messages that exceed a lowered history limit.
     pub kind: String,
 

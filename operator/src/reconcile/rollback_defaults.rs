@@ -6,7 +6,7 @@
 
 use api::{ChatRoom, Registration, names};
 use chat_features::{Feature, FeatureLevel};
-use contract::config::HistorySettings;
+use contract::config::{ChatSettings, DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT, HistorySettings};
 use kube::{
     Api, Client, ResourceExt,
     api::{Patch, PatchParams},
@@ -27,25 +27,27 @@ fn missing_fields(room: &ChatRoom, defaults: &Defaults) -> Option<Value> {
         return None;
     }
     let chat = &room.spec.chat;
-    let mut closed = json!({});
+    let mut fields = json!({
+        "history": HistorySettings::default().with_explicit_limits(),
+        "keepChannels": ChatSettings::default().keep_channels,
+        "limits": {"registeredChannelsPerAccount": DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT},
+    });
+    // An open room has the former defaults. An explicit `required: false` would also open a restored closed room.
     if chat.accounts.is_required() {
-        closed["required"] = true.into();
+        fields["accounts"]["required"] = true.into();
     }
     if chat.accounts.registration() == Registration::Closed {
-        closed["registration"] = json!(Registration::Closed);
+        fields["accounts"]["registration"] = json!(Registration::Closed);
     }
-    let safe_defaults = [
-        ("history", json!(chat.history), json!(HistorySettings::default().with_explicit_limits())),
-        ("accounts", json!(chat.accounts), closed),
-    ];
-    let mut missing = Map::new();
-    for (section, present, mut fields) in safe_defaults {
-        let unset = fields.as_object_mut()?;
-        unset.retain(|name, _| present.get(name).is_none());
-        if !unset.is_empty() {
-            missing.insert(section.to_owned(), fields);
-        }
-    }
+    without_present(fields, &json!(chat))
+}
+
+/// Returns the parts of `fields` that `present` does not set, or `None` if it sets all of them.
+fn without_present(fields: Value, present: &Value) -> Option<Value> {
+    let Value::Object(fields) = fields else { return present.is_null().then_some(fields) };
+    let missing: Map<String, Value> = (fields.into_iter())
+        .filter_map(|(name, field)| Some((name.clone(), without_present(field, &present[&name])?)))
+        .collect();
     (!missing.is_empty()).then_some(Value::Object(missing))
 }
 
@@ -105,6 +107,8 @@ mod tests {
         let chat = json!({"history": {"maxAge": "90d"}, "accounts": {"secretName": "people"}});
         let expected = json!({
             "history": {"maxMessages": 10_000_000, "maxBytes": "1024Ti"},
+            "keepChannels": true,
+            "limits": {"registeredChannelsPerAccount": 500},
             "accounts": {"required": true, "registration": "Closed"},
         });
         assert_eq!(fields_for(Some(8), &chat), Some(expected));
@@ -115,7 +119,10 @@ mod tests {
     fn an_open_room_with_its_own_limits_is_not_changed() {
         let history = json!({"maxAge": "90d", "maxMessages": 5, "maxBytes": "1Gi"});
         for accounts in [json!({}), json!({"secretName": "people", "required": false})] {
-            assert_eq!(fields_for(Some(8), &json!({"history": history, "accounts": accounts})), None);
+            let limits = json!({"registeredChannelsPerAccount": 5});
+            let chat =
+                json!({"history": history, "accounts": accounts, "keepChannels": false, "limits": limits});
+            assert_eq!(fields_for(Some(8), &chat), None);
         }
     }
 }

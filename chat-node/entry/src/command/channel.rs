@@ -122,7 +122,8 @@ pub enum ChannelCommand {
         channel: ChannelId,
         by: AccountId,
     },
-    /// Removes the registration of a channel whose founder's account has been deleted.
+    /// Removes the registration of a channel whose founder's account has been deleted. Only releases before 0.8.0
+    /// propose this command.
     UnregisterOrphaned {
         channel: ChannelId,
     },
@@ -301,6 +302,21 @@ pub enum ChannelCommand {
     /// Makes a member's ranks match their sources, or removes a member whose access has ended. Replaces
     /// `SetProviderRank`.
     SyncMember(Box<MemberSync>),
+    /// Keeps a temporary channel that accounts use, or gives an adopted channel its first founder.
+    Adopt {
+        channel: ChannelId,
+        founder: Option<AccountId>,
+    },
+    /// Deletes a registered channel that has no members and no content, to make room for another registration.
+    RemoveUnusedChannel {
+        channel: ChannelId,
+    },
+    /// Undoes `Unregister`. A channel that has been deleted since returns as an archived channel called `name`.
+    Restore {
+        channel: ChannelId,
+        by: AccountId,
+        name: String,
+    },
 }
 
 impl ChannelCommand {
@@ -310,7 +326,12 @@ impl ChannelCommand {
             Self::AsServerOperator(command)
                 if matches!(
                     command.required_feature(),
-                    Some(Feature::ArchivedChannels | Feature::TopicHistory | Feature::AccountKicks)
+                    Some(
+                        Feature::ArchivedChannels
+                            | Feature::TopicHistory
+                            | Feature::AccountKicks
+                            | Feature::RestorableChannels
+                    )
                 ) =>
             {
                 command.required_feature()
@@ -353,6 +374,8 @@ impl ChannelCommand {
             | Self::RemoveAccount { .. } => Some(Feature::AccountOwnership),
             Self::KickWithAccount { .. } => Some(Feature::AccountKicks),
             Self::SyncMember(_) => Some(Feature::AccountRanks),
+            Self::Adopt { .. } | Self::RemoveUnusedChannel { .. } => Some(Feature::ChannelAdoption),
+            Self::Restore { .. } => Some(Feature::RestorableChannels),
             Self::PartAccount { .. } => Some(Feature::AccountChannels),
             Self::Redact { .. } => Some(Feature::RichMessages),
             Self::SetTopic { .. } => Some(Feature::TopicHistory),

@@ -55,7 +55,9 @@ fn describe_user_action<'a>(
 ) -> Option<Draft<'a>> {
     let user = proposer.user?;
     let event_in = |channel: ChannelId, audited| {
-        let channel = room.replicas.channel_by_id(channel)?;
+        let deleted = || Some(&*room.replicas.shard(channel.shard).deleted_channel(channel)?.channel);
+        let is_restore = matches!(action, UserAction::Restore { .. });
+        let channel = room.replicas.channel_by_id(channel).or_else(|| deleted().filter(|_| is_restore))?;
         let has_privileges =
             proposer.operator.is_some() || has_rights_from_server_operator(room, user, channel);
         let is_privileged = has_privileges && action_needs_server_operator(room, user, channel, action);
@@ -132,6 +134,9 @@ fn describe_user_action<'a>(
         UserAction::Unregister { channel, .. } => event_in(channel, AuditAction::DropChannel)?,
         UserAction::Archive { channel, .. } => event_in(channel, AuditAction::ArchiveChannel)?,
         UserAction::Reopen { channel, .. } => event_in(channel, AuditAction::ReopenChannel)?,
+        UserAction::Restore { channel, name, .. } => {
+            event_in(channel, AuditAction::RestoreChannel)?.with_detail(name)
+        }
         UserAction::Message { .. } | UserAction::Part { .. } | UserAction::Redact(_) => return None,
     };
     Some(Draft::Always(event))
@@ -161,8 +166,12 @@ fn describe_server_action(
         ServerAction::SetModes { channel, .. } => {
             Some(Draft::Modes(event_in(channel, AuditAction::ChangeMode)?, &[]))
         }
-        ServerAction::UnregisterOrphaned { channel } => {
+        ServerAction::UnregisterOrphaned { channel } | ServerAction::RemoveUnusedChannel { channel } => {
             event_in(channel, AuditAction::DropChannel).map(Draft::Always)
+        }
+        ServerAction::Adopt { channel, founder } => {
+            let target = founder.map(|founder| founder.name.to_string());
+            Some(Draft::Always(AuditEvent { target, ..event_in(channel, AuditAction::KeepChannel)? }))
         }
         ServerAction::PartAccount { name, account } => {
             let channel = room.replicas.find_channel(name).filter(|channel| is_private(channel))?;

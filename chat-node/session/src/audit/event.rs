@@ -69,6 +69,7 @@ pub enum AuditAction {
     ArchiveChannel,
     ReopenChannel,
     DropChannel,
+    RestoreChannel,
     Overflow,
 }
 
@@ -169,6 +170,7 @@ impl AuditAction {
             Self::TransferChannel => "channel.transfer",
             Self::ArchiveChannel => "channel.archive",
             Self::ReopenChannel => "channel.reopen",
+            Self::RestoreChannel => "channel.restore",
             Self::DropChannel => "channel.drop",
             Self::Overflow => "audit.overflow",
         }

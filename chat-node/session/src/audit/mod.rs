@@ -295,9 +295,11 @@ fn describe<'a>(room: &RoomView, command: &'a Command, proposer: Option<&Propose
 fn describe_deletion(room: &RoomView, target: &DeletionTarget) -> Option<AuditEvent> {
     match target {
         DeletionTarget::Account(name) => Some(AuditEvent::new(AuditAction::DropAccount).with_target(name)),
-        DeletionTarget::Channel(id) => Some(
-            AuditEvent::new(AuditAction::DropChannel).in_channel(&room.replicas.channel_by_id(*id)?.name),
-        ),
+        DeletionTarget::Channel(id) => {
+            let deleted = room.replicas.shard(id.shard).deleted_channel(*id).map(|deleted| &*deleted.channel);
+            let channel = deleted.or_else(|| room.replicas.channel_by_id(*id))?;
+            Some(AuditEvent::new(AuditAction::DropChannel).in_channel(&channel.name))
+        }
         DeletionTarget::History => None,
     }
 }

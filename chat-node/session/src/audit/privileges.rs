@@ -1,7 +1,10 @@
 //! Decides whether a server operator needs that status for an action, or could also act as an ordinary user.
 
 use chat_state::{
-    channels::{Channel, action::UserAction},
+    channels::{
+        Channel,
+        action::{Authority, UserAction},
+    },
     command::{ChannelAccount, ChannelFlag, MemberRank},
     ids::UserId,
 };
@@ -129,9 +132,18 @@ pub(super) fn action_needs_server_operator(
                 granted.max(shard.listed_rank(channel.id, account)) > Some(MemberRank::Operator);
             is_founder || (is_editor && !promotes_self && !concerns_admin)
         }
-        UserAction::Transfer { to, .. } => is_founder && room.is_account_in_channel(&to.name, channel.id),
+        UserAction::Transfer { to, .. } if is_founder => room.is_account_in_channel(&to.name, channel.id),
+        UserAction::Transfer { to, .. } => {
+            let directory = room.replicas.directory();
+            shard.registration(channel.id).is_some_and(|found| found.is_orphaned(directory))
+                && directory.account_of(user).is_some_and(|own| own.id() == *to)
+                && room.is_successor(user, channel)
+        }
         UserAction::Keep { .. } if shard.registration(channel.id).is_some() => is_founder,
         UserAction::Unregister { .. } => is_founder,
+        UserAction::Restore { by, .. } => shard
+            .find_restorable(&channel.name, Some(by), Authority::Member)
+            .is_some_and(|(restorable, _)| restorable.id == channel.id),
         UserAction::Register { .. }
         | UserAction::Keep { .. }
         | UserAction::Archive { .. }

@@ -42,6 +42,16 @@ pub(super) fn set_declared_modes(room: &RoomView, shard: &ChannelShard, job_requ
     }
 }
 
+/// Proposes a founder for each adopted channel that has none yet, and whose operators now all have an account.
+pub(super) fn appoint_founders(room: &RoomView, shard: &ChannelShard, job_requests: &mut JobRequests<'_>) {
+    for (channel, _) in shard.registrations().filter(|(_, registration)| registration.awaits_founder()) {
+        if let Some(founder) = room.first_founder(channel) {
+            let action = ServerAction::Adopt { channel, founder: Some(&founder) };
+            job_requests.request_action(Job::AppointFounder(channel), shard, action);
+        }
+    }
+}
+
 /// Proposes to remove departed chat nodes from `shard`.
 ///
 /// A node is identified by its incarnation (one run of its process). It has departed once the directory

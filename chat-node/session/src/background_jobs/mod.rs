@@ -35,7 +35,6 @@ use std::{
 use chat_features::{Feature, FeatureLevel};
 use chat_state::{
     channels::CopyCursor,
-    channels::action::ServerAction,
     command::{Command, CommonCommand, DirectoryCommand},
     deletions::GracePeriod,
     directory::{Directory, Tolerance},
@@ -52,8 +51,8 @@ use crate::{
     background_jobs::{
         access_policy::{OutdatedRevisionWarning, propose_access_policy},
         channels::{
-            drop_ended_incarnations, set_declared_modes, set_history_share, set_shard_capacity,
-            storage_capacity_bytes,
+            appoint_founders, drop_ended_incarnations, set_declared_modes, set_history_share,
+            set_shard_capacity, storage_capacity_bytes,
         },
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
@@ -519,13 +518,7 @@ impl BackgroundJobs {
         }
         // Check only one shard per second, since a shard may have many registered channels.
         let shard = &shards[usize::try_from(now.unix_ms / 1000).unwrap_or_default() % shards.len()];
-        for channel in shard.abandoned_channels(directory) {
-            job_requests.request_action(
-                Job::Abandon(channel),
-                shard,
-                ServerAction::UnregisterOrphaned { channel },
-            );
-        }
+        appoint_founders(room, shard, job_requests);
     }
 
     /// Handles the rejection of a background job's request by the log.

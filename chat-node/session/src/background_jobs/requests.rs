@@ -32,7 +32,7 @@ pub(crate) enum Job {
     Expire(SessionId, Generation),
     ManageAccount(String),
     EndAbsence(UserId),
-    Abandon(ChannelId),
+    AppointFounder(ChannelId),
     Modes(ChannelId),
     Erase(ShardId),
     EndAccount(AccountNumber, ShardId),

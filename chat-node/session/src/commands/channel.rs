@@ -33,6 +33,7 @@ use crate::{
     connection::pending_commands::{JoinTarget, JoinTargets, PendingKind},
     rate_limits::{pending_joins::ExpectedList, storage_quota::StoredItem},
     room::replicas::ChannelRef,
+    service::Service,
     types::{Identity, LineOutcome},
 };
 
@@ -145,8 +146,11 @@ pub(crate) fn join_next_channel(cx: &mut CommandContext<'_>, mut targets: JoinTa
         }
         let creates_channel = cx.room.replicas.find_channel(&name).is_none();
         let own_account = cx.room.replicas.directory().account_of(cx.identity.user);
-        let founder = own_account.filter(|_| creates_channel && keep).map(Account::id);
-        if let Some(founder) = &founder
+        // A temporary channel may end while the join is in flight, and the join then creates a new channel.
+        let may_create_channel =
+            channel.is_none_or(|channel| cx.room.replicas.shard(channel.id.shard).is_adoptable(channel.id));
+        let founder = own_account.filter(|_| may_create_channel && keep).map(Account::id);
+        if let Some(founder) = founder.as_ref().filter(|_| creates_channel)
             && let Err(reason) =
                 require_kept_channels(cx).and_then(|()| charge_registration(cx, founder, &name))
         {
@@ -315,4 +319,9 @@ pub(super) fn is_channel_visible(channel: &Channel, requester: Option<UserId>) -
 /// Rejects a JOIN that would create a kept channel, because the channel cannot be registered.
 pub(crate) fn reject_kept_channel<Who>(cx: &mut CommandContext<'_, Who>, name: &str, reason: &str) {
     cx.fail("JOIN", "CANNOT_KEEP", &[name], &format!("{name} was not created. {reason}"));
+    // Clients that understand the code offer this choice themselves.
+    if !cx.connection().has(Capability::StandardReplies) {
+        let hint = format!("To create a temporary channel instead, write /quote @{KEEP_TAG}=no JOIN {name}");
+        cx.notice_from(Service::ChanServ, &hint);
+    }
 }

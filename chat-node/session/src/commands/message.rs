@@ -17,8 +17,11 @@ use smallvec::SmallVec;
 use crate::{
     clients::context::CommandContext,
     commands::{
-        channel_service::handle_chanserv, file_links::claim_linked_files, multiline::reject_batch,
-        nick_service::handle_nickserv, preferences::blocked_sender_error,
+        channel_service::{adoption::adopt_before_message, handle_chanserv},
+        file_links::claim_linked_files,
+        multiline::reject_batch,
+        nick_service::handle_nickserv,
+        preferences::blocked_sender_error,
     },
     connection::pending_commands::PendingKind,
     fixed_limits::MAX_TARGETS,
@@ -294,6 +297,11 @@ fn propose_message(cx: &mut CommandContext<'_>, recipient: Recipient, draft: &Me
     let Some(prefix) = cx.room.replicas.prefix_of(cx.identity) else { return };
     let Recipient { shard, target, raw_target, to_nick, away } = recipient;
     let message = Arc::new(draft.to_message(prefix, to_nick, attribution_for(cx, shard, &target)));
+    if let Target::Channel { channel, .. } = target
+        && matches!(draft.kind, MessageKind::Privmsg | MessageKind::Notice)
+    {
+        adopt_before_message(cx, channel, &raw_target);
+    }
     let away = away.filter(|_| draft.kind == MessageKind::Privmsg);
     let kind = PendingKind::Message { verb: verb(draft.kind), target: raw_target, id: draft.id, away };
     cx.propose_action(shard, UserAction::Message { target: &target, message: &message }, kind);

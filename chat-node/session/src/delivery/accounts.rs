@@ -12,7 +12,7 @@ use crate::{
     close::CloseReason,
     commands::{
         account_channels::send_channels_of_account,
-        channel_service::ranks::grant_entitled_rank,
+        channel_service::{adoption::adopt_after_sign_in, ranks::grant_entitled_rank},
         preferences::{send_initial_preferences, send_preferences},
         read_marker::send_read_markers_of_account,
         suspension::confirm_suspension_change,
@@ -200,8 +200,9 @@ fn on_sign_in_committed(room: &RoomView, clients: &mut Clients, requester: &Requ
     reply_signed_in(&mut clients.reply_to(room, requester.reply_target()), account, via);
     send_channels_of_account(&mut clients.reply_to(room, requester.reply_target()));
     send_initial_preferences(&mut clients.for_connection(room, id));
-    if let Some(Identity { user, .. }) = clients.connections.get(id).identity() {
+    if let Some(identity @ Identity { user, .. }) = clients.connections.get(id).identity() {
         send_read_markers_of_account(&mut clients.for_connection(room, id), user);
+        adopt_after_sign_in(&mut clients.for_connection(room, id).with_identity(identity));
         for channel in room.replicas.joined_channels(user) {
             grant_entitled_rank(room, &mut clients.proposals, user, &channel);
         }

@@ -107,6 +107,17 @@ impl RoomView {
                 users_of(&founder.name).collect()
             }
             Some(UserAction::Transfer { to, .. }) => dependents.chain(users_of(&to.name)).collect(),
+            Some(UserAction::Restore { .. }) => self
+                .replicas
+                .channel_by_id(channel)
+                .into_iter()
+                .flat_map(|found| found.members.users())
+                .collect(),
+            None if let Some(ServerAction::Adopt { founder: Some(founder), .. }) =
+                ServerAction::of(command) =>
+            {
+                users_of(&founder.name).collect()
+            }
             _ => dependents.collect(),
         }
     }

@@ -1,6 +1,7 @@
 //! Lists the deletions that are waiting for their grace period to expire.
 
 use chat_state::{
+    channels::DeletedChannel,
     deletions::{Deadline, DeletionTarget, HeldLimits, HistoryLimits},
     ids::ShardId,
 };
@@ -97,7 +98,14 @@ impl RoomView {
                     deadline,
                 )
             });
-            for found in channels.chain(history(shard.deferred_history_limits(), shard.history_limits())) {
+            let dropped = shard.deleted_channels().map(|DeletedChannel { channel, deadline }| {
+                let target = DeletionTarget::Channel(channel.id);
+                (target, DeletionKind::DroppedChannel, channel.name.to_string(), *deadline)
+            });
+            for found in channels
+                .chain(dropped)
+                .chain(history(shard.deferred_history_limits(), shard.history_limits()))
+            {
                 add(shard.shard(), (shard.time_ms(), shard.unconfirmed_jump_ms()), found);
             }
         }

@@ -15,9 +15,7 @@ const INCIDENT_COUNT: usize = 520;
 fn team_room() -> Room {
     let limits =
         ConnectionLimits { command_burst: 100_000, max_connections_per_address: 512, ..Default::default() };
-    let mut room = Room::new(4, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
-        config.keep_channels = true;
-    });
+    let mut room = Room::new(4, Settings::default(), limits, FeatureLevel::SUPPORTED, |_| {});
     room.pauses_snapshots = true;
     for account in ["ann", "ben"] {
         room.manage_account(account, Some("correct-horse"));

@@ -131,7 +131,9 @@ fn changes_of_rights_in_a_channel() {
         (ann, "PART #team :hush", "channel.part by ann #team"),
         (ann, "CS ARCHIVE #team", "channel.archive by ann #team"),
         (ann, "CS DROP #team", "channel.drop by ann #team"),
-        (ann, "JOIN #open", "channel.create by ann #open temporary"),
+        (ann, "CS RESTORE #team", "channel.restore by ann #team #team"),
+        (ann, "JOIN #kept", "channel.create by ann #kept kept; channel.rank #kept ann +q"),
+        (ann, "@chatroom.dev/keep=no JOIN #open", "channel.create by ann #open temporary"),
         (ben, "JOIN #open", ""),
         (ann, "CS REGISTER #open", "channel.register by ann #open; channel.rank #open ann +q"),
         (ann, "CS KEEP #open", "channel.keep by ann #open"),
@@ -168,6 +170,7 @@ fn privileges_in_a_channel() {
         (root, "CS ARCHIVED", "operator.read by root as root #team topic"),
         (root, "CS TRANSFER #team ben", "channel.transfer by root as root #team ben"),
         (root, "CS DROP #team", "channel.drop by root as root #team"),
+        (root, "CS RESTORE #team", "channel.restore by root as root #team #team"),
     ]);
 }
 

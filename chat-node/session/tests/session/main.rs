@@ -5,6 +5,7 @@ mod archives;
 mod audit;
 mod backlog;
 mod broadcasts;
+mod channel_lifetimes;
 mod crowds;
 mod file_order;
 mod files;

@@ -20,6 +20,8 @@ fn room_with_connections_per_address(max_connections_per_address: u32) -> Room {
         config.access.server_operators = vec!["root".to_owned()];
         config.access.guest_account = Some("guests".to_owned());
         config.access.stay_signed_in_ms = 86_400_000;
+        // The tests count channels and registrations separately.
+        config.keep_channels = false;
     });
     room.pauses_snapshots = true;
     room
@@ -160,13 +162,15 @@ fn the_quota_grows_with_the_connection_limit_and_exempts_loopback() {
 }
 
 #[test]
-fn an_account_registers_at_most_50_channels() {
-    let mut room = default_room();
+fn an_account_is_the_founder_of_at_most_500_channels() {
+    let mut room = room_with_connections_per_address(512);
+    room.reconfigure(|config| config.keep_channels = true);
     let ann = connect(&mut room, FLOODER, "ann");
     send(&mut room, ann, "REGISTER * * correct-horse");
-    let mut register = |number| send(&mut room, ann, &format!("JOIN #{number}\nCS REGISTER #{number}"));
-    assert!((0..50).all(|number| register(number).contains("you are its founder")));
-    assert!(register(50).contains("An account can register 50 channels"));
+    let mut create =
+        |number| send(&mut room, ann, &format!("JOIN #{number}\nPRIVMSG #{number} :hello\nPART #{number}"));
+    assert!((0..500).all(|number| create(number).contains("+q ann")));
+    assert!(create(500).contains("An account can register 500 channels"));
 }
 
 #[test]

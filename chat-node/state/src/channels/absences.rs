@@ -198,7 +198,7 @@ impl ChannelShard {
         self.tables.absences.channels.insert(channel, until_ms);
     }
 
-    fn is_temporary(&self, channel: &Channel) -> bool {
+    pub(super) fn is_temporary(&self, channel: &Channel) -> bool {
         channel.declared_topic.is_none()
             && self.registration(channel.id).is_none()
             && !self.tables.undeclared.contains_key(&channel.id)

@@ -304,6 +304,14 @@ impl ChannelShard {
                 }
             }
         }
+        // In a deleted channel, all other permissions refer to the account's number or ID, which the next owner of the name does not get.
+        self.update_deleted_channels(|deleted| {
+            for kind in [ListKind::Exception, ListKind::Invitation] {
+                if deleted.channel.list(kind).iter().any(names_account) {
+                    Arc::make_mut(&mut deleted.channel).list_mut(kind).retain(|entry| !names_account(entry));
+                }
+            }
+        });
     }
 }
 

@@ -86,7 +86,9 @@ impl ChannelShard {
         match &proposal.command {
             Command::Common(command) => self.execute_common_command(command).map(|kind| (None, kind)),
             Command::Channel(command) => match ChannelAction::decode(command) {
-                Some(ChannelAction::Server(action)) => self.execute_server_action(action),
+                Some(ChannelAction::Server(action)) => {
+                    self.execute_server_action(action, proposal.directory_position)
+                }
                 Some(ChannelAction::User { action, authority }) => {
                     let origin = self.validate_session(proposal)?;
                     let kind =
@@ -103,7 +105,11 @@ impl ChannelShard {
         }
     }
 
-    fn execute_server_action(&mut self, action: ServerAction<'_>) -> Result<Effect, Refusal> {
+    fn execute_server_action(
+        &mut self,
+        action: ServerAction<'_>,
+        directory_position: Position,
+    ) -> Result<Effect, Refusal> {
         let kind = match action {
             ServerAction::RemoveUser(removal) => return Ok((Some(removal.user), self.forget(removal)?)),
             ServerAction::PostHookMessage { message, tags } => {
@@ -128,6 +134,8 @@ impl ChannelShard {
                 self.set_modes(channel, flags, key, flood, by)?
             }
             ServerAction::UnregisterOrphaned { channel } => self.unregister_orphaned(channel)?,
+            ServerAction::Adopt { channel, founder } => self.adopt(channel, founder, directory_position)?,
+            ServerAction::RemoveUnusedChannel { channel } => self.remove_unused_registration(channel)?,
             ServerAction::DropMessageIds { sessions } => self.drop_message_ids(sessions)?,
             ServerAction::ShedHistory { through, until_ms } => self.shed_history(through, until_ms)?,
         };
@@ -179,6 +187,7 @@ impl ChannelShard {
             UserAction::Reopen { channel, account, prefix } => {
                 self.reopen_channel(user, channel, account, prefix, authority)
             }
+            UserAction::Restore { channel, by, name } => self.restore_dropped(channel, by, name, authority),
         }
     }
 
@@ -209,6 +218,9 @@ impl ChannelShard {
                 if enables(Feature::AccountRanks) {
                     self.migrate_to_right_sources();
                 }
+                if enables(Feature::ChannelAdoption) {
+                    self.keep_channels_of_accounts();
+                }
                 Ok(raised)
             }
             CommonCommand::DropNode(incarnation) => {
@@ -222,9 +234,13 @@ impl ChannelShard {
                 let changed = self.state.common.set_grace_period(*period)?;
                 self.extend_outage_deadlines(previous_period_ms);
                 self.extend_deadlines(period.period_ms);
+                self.extend_deadlines_of_deleted_channels(period.period_ms);
                 Ok(changed)
             }
             CommonCommand::Delete(deletion) => match deletion.subject {
+                DeletionTarget::Channel(channel) if self.channel(channel).is_none() => {
+                    self.purge_deleted_channel(channel, deletion)
+                }
                 DeletionTarget::Channel(channel) => self.delete_undeclared(channel, deletion),
                 DeletionTarget::History => {
                     let released = self.state.common.apply_lower_history_limits(deletion)?;

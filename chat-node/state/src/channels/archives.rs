@@ -81,6 +81,14 @@ impl Archive {
         }
     }
 
+    /// Returns the accounts among the former members.
+    pub fn accounts(&self) -> impl Iterator<Item = AccountNumber> {
+        self.former_members.keys().filter_map(|person| match person {
+            PersonId::Account(account) => Some(*account),
+            PersonId::Guest(_) => None,
+        })
+    }
+
     pub(super) fn guests(&self) -> impl Iterator<Item = UserId> {
         // Guests sort before accounts.
         self.former_members.keys().map_while(|person| person.guest())
@@ -191,6 +199,7 @@ impl ChannelShard {
             UserAction::Redact(_)
             | UserAction::Transfer { .. }
             | UserAction::Unregister { .. }
+            | UserAction::Restore { .. }
             | UserAction::Reopen { .. } => Ok(()),
         }
     }
@@ -235,19 +244,7 @@ impl ChannelShard {
             self.insert_registration(channel, &founder.id, directory_position);
         }
 
-        let mut archive = Archive {
-            archived_at_ms: self.time_ms(),
-            archived_by: nick_of(prefix).into(),
-            former_members: BTreeMap::new(),
-        };
-        for account in self.accounts_of_channel(channel).collect::<Vec<_>>() {
-            let exemptions = self.account_exemptions(account, channel);
-            archive.add_former_member(
-                PersonId::Account(account),
-                FormerMember { was_present: false, rank: None, exemptions },
-            );
-            self.remove_account_channel(account, channel);
-        }
+        let mut archive = self.archive_channel_lists(channel, nick_of(prefix));
         for (user, member) in &members {
             let person = PersonId::new(*user, self.known_account_of(*user));
             let sources = self.tables.right_sources.get(channel, *user);
@@ -262,6 +259,25 @@ impl ChannelShard {
         self.tables.absences.remove_channel(channel);
         self.tables.registry.archive(channel, archive);
         Ok(EventKind::ChannelArchived { channel, name, prefix: Arc::clone(prefix), members })
+    }
+
+    /// Removes `channel` from the channel lists of all accounts, and returns an archive with these accounts as its
+    /// former members.
+    pub(super) fn archive_channel_lists(&mut self, channel: ChannelId, archived_by: &str) -> Archive {
+        let mut archive = Archive {
+            archived_at_ms: self.time_ms(),
+            archived_by: archived_by.into(),
+            former_members: BTreeMap::new(),
+        };
+        for account in self.accounts_of_channel(channel).collect::<Vec<_>>() {
+            let exemptions = self.account_exemptions(account, channel);
+            archive.add_former_member(
+                PersonId::Account(account),
+                FormerMember { was_present: false, rank: None, exemptions },
+            );
+            self.remove_account_channel(account, channel);
+        }
+        archive
     }
 
     pub(super) fn reopen_channel(

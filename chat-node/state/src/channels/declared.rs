@@ -57,6 +57,8 @@ impl ChannelShard {
                 self.create_channel(name, folded, created)
             });
             self.restore_from_archive(id);
+            self.tables.dropped.remove(&id);
+            self.tables.temporary_by_choice.remove(&id);
             if let Some(undeclared) = self.tables.undeclared.remove(&id) {
                 self.channel_mut(id).declared_topic = Some(undeclared.topic);
             }
@@ -93,7 +95,7 @@ impl ChannelShard {
 
     /// Returns whether a channel has members, history, a topic set by a user, or entries in its ban,
     /// exception or invite lists.
-    fn has_members_or_content(&self, id: ChannelId) -> bool {
+    pub(super) fn has_members_or_content(&self, id: ChannelId) -> bool {
         let is_used = |channel: &Channel| {
             !channel.members.is_empty()
                 || channel.topic.as_ref().is_some_and(|topic| !topic.by.is_empty())
@@ -135,7 +137,8 @@ impl ChannelShard {
     }
 
     /// Deletes the history of a channel that was removed from the room's settings. Messages sent after the
-    /// removal are kept, and the channel becomes an ordinary channel.
+    /// removal are kept, and the channel becomes an ordinary channel. It is adopted if it has such messages and
+    /// accounts belong to it.
     pub(super) fn delete_undeclared(
         &mut self,
         channel: ChannelId,
@@ -146,6 +149,9 @@ impl ChannelShard {
         let is_pending = self.pending_deletion_before(channel).is_some();
         if let Some(undeclared) = self.tables.undeclared.remove(&channel).filter(|_| is_pending) {
             self.delete_history(channel, undeclared.removed_at, undeclared.last_number);
+            if self.history(channel).bytes() > 0 {
+                self.adopt_if_listed(channel);
+            }
         }
         self.remove_channel_if_unused(channel);
         Ok(EventKind::DeletionsChanged)

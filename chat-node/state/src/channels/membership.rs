@@ -28,12 +28,14 @@ impl ChannelShard {
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let Join { name, key, prefix, real_name, identity, entrant, founder } = join;
-        if founder.is_some() && self.is_at_registration_limit() {
-            return Err(Refusal::ListFull);
-        }
         let limits = self.state.common.settings.limits;
         let folded = folded(name);
         let found = self.indexes.channels_by_name.get(&folded).copied();
+        let has_adoption = self.level().supports(Feature::ChannelAdoption);
+        let needs_registration = founder.is_some() && (found.is_none() || !has_adoption);
+        if needs_registration && self.is_at_registration_limit() {
+            return Err(Refusal::ListFull);
+        }
         if found.is_none() && !is_valid_channel(name, usize::from(limits.channel_length)) {
             return Err(Refusal::BadChannelName);
         }
@@ -94,6 +96,8 @@ impl ChannelShard {
         if let Some(founder) = founder.filter(|_| created) {
             self.insert_registration(id, founder, joined_directory_position);
             self.tables.registry.keep(id);
+        } else if created && entrant.is_some() && has_adoption {
+            self.tables.temporary_by_choice.insert(id, ());
         }
         Ok(EventKind::Joined {
             channel: id,
@@ -207,7 +211,8 @@ impl ChannelShard {
         id
     }
 
-    /// Removes a channel and its history if the channel has no members.
+    /// Removes a channel and its history if the channel has no members. The history of a dropped channel stays for the
+    /// grace period.
     ///
     /// An empty channel is kept in these cases:
     ///
@@ -219,16 +224,27 @@ impl ChannelShard {
             || self.registration(channel).is_some()
             || self.tables.undeclared.contains_key(&channel);
         if self.channel(channel).is_some_and(Channel::is_empty_and_undeclared) && !is_retained {
+            let archive = self.archive_of_dropped(channel);
             let ended = self.state.channels.remove(&channel).expect("the channel exists");
             self.indexes.channels_by_name.remove(&folded(&ended.name));
             self.state.last_evicted_in_channel.remove(&channel);
             self.tables.last_evicted_presence.remove(&channel);
             self.tables.absences.remove_channel(channel);
             self.tables.registry.remove(channel);
-            self.tables.admission_states.remove(&channel);
-            let _ = self.tables.flood_limits.set(channel, None);
-            self.remove_conversation(ConversationKey::Channel(channel));
+            self.tables.temporary_by_choice.remove(&channel);
+            match archive {
+                Some(archive) => self.schedule_deletion(ended, archive),
+                None => self.remove_channel_data(channel),
+            }
         }
+    }
+
+    /// Removes the history of a channel that has ended, and the other data that stays while it can be restored.
+    pub(super) fn remove_channel_data(&mut self, channel: ChannelId) {
+        self.tables.dropped.remove(&channel);
+        self.tables.admission_states.remove(&channel);
+        let _ = self.tables.flood_limits.set(channel, None);
+        self.remove_conversation(ConversationKey::Channel(channel));
     }
 
     pub(super) fn require_channel(&self, channel: ChannelId) -> Result<&Channel, Refusal> {

@@ -8,6 +8,8 @@
 //!   (`admission.rs`), `modes.rs`, `flood_limits.rs`, channels declared in the settings (`declared.rs`),
 //!   `registrations.rs` and `archives.rs` with their tables in `registry.rs`, and members who lost their connection
 //!   (`absences.rs`).
+//! - Lifetimes: keeping the temporary channels that accounts use (`adoption.rs`), and the grace period of dropped
+//!   channels (`dropped.rs`).
 //! - Granting and revoking rights: `access_lists.rs`, `kicks.rs`, what a member's rights depend on (`right_sources.rs`),
 //!   and how they end (`member_sync.rs`, or below feature level 8 `provider_ranks.rs`).
 //! - Accounts: the account of each user (`user_accounts.rs`), and the channels of each account
@@ -20,12 +22,14 @@ mod access_lists;
 mod account_channels;
 pub mod action;
 mod admission;
+mod adoption;
 mod apply;
 mod archives;
 mod channel;
 mod declared;
 mod departed_users;
 mod direct_message_copies;
+mod dropped;
 mod flood_limits;
 pub mod history;
 mod hooks;
@@ -61,6 +65,7 @@ use self::{
     action::Authority,
     admission::AdmissionStates,
     declared::UndeclaredChannels,
+    dropped::DroppedChannels,
     flood_limits::FloodLimits,
     history::{ConversationKey, History, LegacyHistory, Tail},
     hooks::Hooks,
@@ -75,6 +80,7 @@ pub use self::{
     channel::{Channel, LARGE_CHANNEL_THRESHOLD, ListEntry, Member, Topic},
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
     direct_message_copies::CopyCursor,
+    dropped::{DeletedChannel, MAX_DROPPED_CHANNELS},
     hooks::MAX_IDEMPOTENCY_KEYS,
     members::Members,
     messages::{MAX_TIMESTAMP_LEAD_MS, NO_BROADCAST_TAG},
@@ -118,6 +124,10 @@ struct Tables {
     flood_limits: FloodLimits,
     /// Channels that were removed from the room's configuration and are awaiting deletion.
     undeclared: UndeclaredChannels,
+    /// The registrations that were dropped and can be restored.
+    dropped: DroppedChannels,
+    /// The channels that an account created as temporary channels. They are not adopted.
+    temporary_by_choice: SharedMap<ChannelId>,
     /// The account that each user belongs to.
     user_accounts: UserAccounts,
     /// The invitations and join restrictions of each channel.

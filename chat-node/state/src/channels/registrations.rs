@@ -1,13 +1,15 @@
 //! Registered channels, which persist without members and assign ranks to accounts.
 //!
-//! An ordinary registration ends when the founder's account is deleted. The registration of a *kept* channel
-//! lasts until the founder or a server operator drops it.
+//! The registration of a *kept* channel lasts until the founder or a server operator drops it. With
+//! `Feature::ChannelAdoption`, every registered channel is kept. Below that level, a node of an earlier release ends the
+//! other registrations when their founder's account is deleted.
 
+use chat_features::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{AccessList, Authority, ChannelShard},
-    command::{AccountId, MemberRank},
+    command::{AccountId, ChannelFlag, MemberRank},
     directory::Directory,
     event::EventKind,
     ids::{ChannelId, Position, UserId},
@@ -19,13 +21,15 @@ pub const MAX_REGISTERED_CHANNELS: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
+    /// The founder's account, which may have been deleted. An adopted channel may
+    /// [have none yet](Self::awaits_founder).
     pub founder: AccountId,
     pub registered_at_ms: u64,
     /// Log position of the directory shard, which stores accounts, at which the founder's account is known to
     /// have existed.
     ///
     /// A node that has not reached this position must not conclude that the account was deleted.
-    founder_seen: Position,
+    pub(super) founder_seen: Position,
     pub(super) access: AccessList,
 }
 
@@ -36,6 +40,11 @@ impl Registration {
             return Some(MemberRank::Founder);
         }
         self.access.rank_of(account)
+    }
+
+    /// Returns whether the founder's account has been deleted, or the channel has never had a founder.
+    pub fn is_orphaned(&self, directory: &Directory) -> bool {
+        directory.position() >= self.founder_seen && !directory.is_account_retained(&self.founder)
     }
 }
 
@@ -58,17 +67,16 @@ impl ChannelShard {
         self.tables.registry.kept().contains(&channel)
     }
 
-    /// Returns the registered channels that are not kept, and whose founder's account has been deleted.
-    pub fn abandoned_channels<'a>(
-        &'a self,
-        directory: &'a Directory,
-    ) -> impl Iterator<Item = ChannelId> + 'a {
-        let is_abandoned = move |found: &Registration| {
-            directory.position() >= found.founder_seen && !directory.is_account_retained(&found.founder)
-        };
-        self.registrations()
-            .filter(move |(channel, found)| !self.is_kept(*channel) && is_abandoned(found))
-            .map(|(channel, _)| channel)
+    /// Returns whether nothing but the name is lost if a registered channel is deleted: it has no members, messages,
+    /// topic, restrictions or access list, and is in the channel list of at most one account.
+    pub fn is_unused_registration(&self, id: ChannelId) -> bool {
+        let Some((channel, registration)) = self.channel(id).zip(self.registration(id)) else { return false };
+        let has_settings =
+            channel.restricts_joins() || channel.has(ChannelFlag::Secret) || !registration.access.is_empty();
+        let is_managed = channel.declared_topic.is_some() || self.tables.undeclared.contains_key(&id);
+        let is_shared =
+            self.accounts_of_channel(id).nth(1).is_some() || self.is_retained_for_absent_member(id);
+        !(has_settings || is_managed || is_shared || self.is_archived(id) || self.has_members_or_content(id))
     }
 
     pub(super) fn register(
@@ -104,6 +112,11 @@ impl ChannelShard {
             access: AccessList::default(),
         };
         self.tables.registry.register(channel, registration);
+        if self.level().supports(Feature::ChannelAdoption) {
+            self.tables.registry.keep(channel);
+        }
+        self.tables.dropped.remove(&channel);
+        self.tables.temporary_by_choice.remove(&channel);
     }
 
     /// Marks a channel as kept, and registers it first if necessary.
@@ -154,8 +167,25 @@ impl ChannelShard {
         // acts in the founder's name, so `by` does not show whether the user is the founder.
         let is_founder = authority == Authority::Member
             || self.tables.right_sources.get(channel, user).account_rank == Some(MemberRank::Founder);
-        if is_founder && self.channel(channel).is_some_and(|found| found.declared_topic.is_none()) {
-            self.tables.right_sources.make_founder_independent(channel);
+        if self.channel(channel).is_some_and(|found| found.declared_topic.is_none()) {
+            if self.level().supports(Feature::RestorableChannels) {
+                self.record_drop(channel, if is_founder { Authority::Member } else { authority })?;
+            }
+            if is_founder {
+                self.tables.right_sources.make_founder_independent(channel);
+            }
+        }
+        self.remove_registration(channel)
+    }
+
+    /// Deletes a registered channel if it [is unused](Self::is_unused_registration).
+    pub(super) fn remove_unused_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
+        if !self.is_unused_registration(channel) {
+            return Err(Refusal::NoChange);
+        }
+        // Otherwise, the account's clients would create the channel again.
+        for account in self.accounts_of_channel(channel).collect::<Vec<_>>() {
+            self.remove_account_channel(account, channel);
         }
         self.remove_registration(channel)
     }

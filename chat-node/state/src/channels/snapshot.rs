@@ -73,13 +73,20 @@ impl Snapshot {
         self.state.common.expiry_time_ms()
     }
 
-    /// Returns whether the shard has a conversation in its history, or a registered or archived channel.
+    /// Returns whether the shard has a conversation in its history, or a channel that a user has registered or archived.
+    ///
+    /// A channel that was kept when a `JOIN` created it does not count, because clients rejoin their channels by themselves.
     pub fn has_user_data(&self) -> bool {
         let has_history = match &self.history {
             History::Legacy(legacy) => legacy.records().next().is_some(),
             History::Summarized(summaries) => summaries.iter().next().is_some(),
         };
-        has_history || !self.tables.registry.registrations().is_empty()
+        let registry = &self.tables.registry;
+        let has_explicit_registration = registry.registrations().iter().any(|(id, registration)| {
+            let created_ms = self.state.channels.get(id).map(|channel| channel.created_ms);
+            created_ms != Some(registration.registered_at_ms)
+        });
+        has_history || has_explicit_registration || !registry.archives().is_empty()
     }
 
     pub fn version_vector(&self) -> VersionVector {
@@ -177,6 +184,12 @@ impl Snapshot {
                 &mut bytes,
                 &(&self.tables.right_sources, self.tables.registry.unregistered_lists()),
             );
+        }
+        if self.level().supports(Feature::ChannelAdoption) {
+            encode_extension(&mut bytes, &self.tables.temporary_by_choice);
+        }
+        if self.level().supports(Feature::RestorableChannels) {
+            encode_extension(&mut bytes, &self.tables.dropped);
         }
         bytes
     }
@@ -298,6 +311,8 @@ impl ChannelShard {
         let access_lists;
         (tables.right_sources, access_lists) =
             decode_extension(level.supports(Feature::AccountRanks), &mut added)?;
+        tables.temporary_by_choice = decode_extension(level.supports(Feature::ChannelAdoption), &mut added)?;
+        tables.dropped = decode_extension(level.supports(Feature::RestorableChannels), &mut added)?;
         tables.registry = Registry::restore(registrations, kept_channels, archives, access_lists)?;
         let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
         let indexes = Indexes::build(&state, &history);

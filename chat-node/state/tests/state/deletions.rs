@@ -106,7 +106,7 @@ impl Fixture {
     }
 
     fn abandoned_channel_count(&self) -> usize {
-        self.room.one().abandoned_channels(&self.room.directory).count()
+        self.room.one().registrations().filter(|(_, found)| found.is_orphaned(&self.room.directory)).count()
     }
 
     fn account_deadline(&self) -> Deadline {

@@ -208,6 +208,11 @@ proptest! {
         scenario.take(&Step::Settings { n: 0 });
         let room = scenario.room;
         for shard in &room.shards {
+            for deleted in shard.deleted_channels() {
+                let id = deleted.channel.id;
+                prop_assert!(shard.channel(id).is_none() && shard.registration(id).is_none());
+                prop_assert!(deleted.channel.members.is_empty());
+            }
             for channel in shard.channels() {
                 let stays = channel.declared_topic.is_some() || shard.registration(channel.id).is_some() || shard.is_empty_and_awaiting_deletion(channel);
                 prop_assert!(!channel.members.is_empty() || stays);

@@ -46,8 +46,8 @@ fn a_registered_channel_stays_without_members_until_it_is_unregistered() {
 #[test]
 fn the_next_owner_of_an_account_name_does_not_inherit_the_channel() {
     let (mut room, node, ann, founder, channel) = room_with_channel();
-    assert_eq!(room.one().abandoned_channels(&room.directory).count(), 0);
     let registration = room.one().registration(channel).expect("registered");
+    assert!(!registration.is_orphaned(&room.directory));
     assert_eq!(registration.rank_of(&founder), Some(MemberRank::Founder));
     expect_event(room.directory_request(ann, DirectoryCommand::DeleteAccount { with_messages: false }));
     room.now_ms += 1;
@@ -55,11 +55,11 @@ fn the_next_owner_of_an_account_name_does_not_inherit_the_channel() {
     assert_eq!(later.name, founder.name);
     assert_eq!(room.one().registration(channel).expect("registered").rank_of(&later), None);
 
-    let abandoned: Vec<ChannelId> = room.one().abandoned_channels(&room.directory).collect();
-    assert_eq!(abandoned, [channel]);
+    assert!(room.one().registration(channel).expect("registered").is_orphaned(&room.directory));
+
+    // A node of the previous release may have proposed this just before the level was raised.
     let command = Command::Channel(ChannelCommand::UnregisterOrphaned { channel });
-    expect_event(room.propose_as_node(node, channel.shard, command));
-    assert!(room.one().registration(channel).is_none());
+    assert_eq!(refused(room.propose_as_node(node, channel.shard, command)), Refusal::NoChange);
 }
 
 #[test]

@@ -89,6 +89,11 @@ fn a_file_is_deleted_with_its_channel_or_its_erased_account() {
     bob.wait("is deleted");
     cyd.send("NICKSERV DROP cyd");
     cyd.wait("is deleted");
+    assert_cleanup_keeps(node, &[&not_erased, &in_channel]);
+
+    // The dropped channel could be restored until now.
+    let pending = node.status().pending_deletions.expect("the channel awaits deletion");
+    room.reload(&format!("{}chat: {{deleteNow: ['{}']}}\n", files_yaml(FAST_CLEANUP), pending.next[0].id));
     assert_cleanup_keeps(node, &[&not_erased]);
 }
 

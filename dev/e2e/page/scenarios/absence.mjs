@@ -13,7 +13,7 @@ export const title = 'a tab that has slept explains archived and lost channels, 
 const CHANNELS = ['#lobby', '#archived', '#kicked', '#dropped', '#quiet'];
 
 export async function play(world) {
-  await withoutRateLimit(world, { resumeWindow: '2s', chat: { keepChannels: true } });
+  await withoutRateLimit(world, { resumeWindow: '2s' });
   const ben = await registered(world, 'ben', '#entrance');
   ben.send('CAP REQ :message-tags echo-message draft/message-redaction');
   ben.send(`JOIN ${CHANNELS}`);

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 
 import { PASSWORD, registered, signIn } from '../account.mjs';
-import { isInView } from '../messages.mjs';
 import { until } from '../wait.mjs';
 
 /** Waits until the page lists exactly these channels as joined. */
@@ -97,9 +96,6 @@ export const hundred = {
     const ada = await signIn(world, 'ada', { channels: names[57] });
     await hasJoined(ada, names);
     await ada.isIn(names[57]);
-    // The temporary channels ended when ada left, and this browser cannot know whether they were private.
-    await isInView(ada, '#privacy-accept');
-    await ada.page.click('#privacy-accept');
     await ada.say('here again');
     await ada.message('here again', 'acknowledged', 'Sent and stored');
   },

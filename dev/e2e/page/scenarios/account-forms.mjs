@@ -25,7 +25,7 @@ export async function play(world) {
   }
 }
 
-/** A guest who signs in at the identity provider keeps its session, and can therefore keep its channel. */
+/** A guest who signs in at the identity provider keeps its session, and its channel is then kept. */
 async function useProvider(world, { issuer }) {
   await world.outage('SIGTERM');
   const clientSecretFile = path.join(world.node.folder, 'client-secret');
@@ -39,7 +39,6 @@ async function useProvider(world, { issuer }) {
   await gus.page.click('#go');
   await gus.online();
   await reads(gus, '#me-nick', 'annika');
-  await gus.page.click('#temporary-keep');
   await reads(gus, '#summary-lifetime', 'Kept channel');
 }
 

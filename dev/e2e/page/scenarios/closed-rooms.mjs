@@ -15,7 +15,7 @@ export const team = {
     await withoutRateLimit(world, {
       resumeWindow: '2s',
       accounts: { required: true, registration: false, directory, operators: ['ann'] },
-      chat: { keepChannels: true, channels: [{ name: '#alerts' }] },
+      chat: { channels: [{ name: '#alerts' }] },
       hooks: [declareHook(world, '#alerts')],
     });
     for (const account of accounts) await waitForManagedAccount(world, account);

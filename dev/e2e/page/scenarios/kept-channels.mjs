@@ -4,8 +4,6 @@ import { PASSWORD, register, registered, signIn, submitAccountForm, submitPasswo
 import { hasDraft, reads, settle, withoutRateLimit } from '../messages.mjs';
 import { review } from '../review.mjs';
 
-const MAX_REGISTRATIONS = 50;
-
 export const desktop = {
   name: 'kept-channels',
   title: 'a new channel keeps its history and its offline members, and a temporary one says that it does not',
@@ -82,8 +80,6 @@ export const phone = {
     await page.tap('#temporary-keep');
     await page.tap('#account-switch');
     await submitAccountForm(gus, { password: PASSWORD, repeat: PASSWORD });
-    await reads(gus, '#temporary-keep', 'Keep channel');
-    await page.tap('#temporary-keep');
     await reads(hal, '#summary-lifetime', 'Kept channel');
     await reads(gus, '#temporary:not([hidden])');
 
@@ -106,14 +102,10 @@ export const limit = {
   name: 'kept-channels-limit',
   title: 'at the limit of kept channels, the user chooses whether to create a temporary one',
   async play(world) {
-    await withoutRateLimit(world);
+    await withoutRateLimit(world, { chat: { limits: { registeredChannelsPerAccount: 1 } } });
     const client = await registered(world, 'ada', '#lobby');
-    for (let index = 0; index < MAX_REGISTRATIONS; index += 1) {
-      for (const command of ['JOIN', 'CHANSERV KEEP', 'PART']) {
-        client.send(`${command} #old-${index}`);
-        await settle(client);
-      }
-    }
+    client.send('PRIVMSG #lobby :this channel is in use');
+    await settle(client);
     const ada = await signIn(world, 'ada', { channels: '#one-more' });
     await reads(ada, '#limit-title', '#one-more cannot be kept');
     await review(world, ada, 'offer');

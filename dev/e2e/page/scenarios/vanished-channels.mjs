@@ -84,7 +84,7 @@ export const account = {
   name: 'vanished-account-channel',
   title: 'a new device of an account does not write into the replacement of a channel that may have been private',
   async play(world) {
-    const eve = await startRoom(world);
+    const eve = await startRoom(world, { keepChannels: false });
     const desk = await world.joined('ada', '#lobby');
     await createPrivateChannel(desk);
     await register(desk);
@@ -130,8 +130,8 @@ export const invitation = {
 };
 
 /** Starts a room in which sessions expire quickly. Returns a user who belongs to no private channel. */
-async function startRoom(world) {
-  await withoutRateLimit(world, { resumeWindow: '2s' });
+async function startRoom(world, chat = {}) {
+  await withoutRateLimit(world, { resumeWindow: '2s', chat });
   return world.guest('eve', '#lobby');
 }
 

@@ -5,7 +5,7 @@ use crate::env::Env;
 
 pub(crate) const CHANNELS: &[&str] = &["#a", "#Bee", "#c", "#lounge"];
 const FLOODED_CHANNEL: &str = "#lounge";
-/// The only channel that clients archive. Archiving makes a channel kept, and the other channels must stay temporary.
+/// The only channel that clients archive, drop and restore.
 const ARCHIVED_CHANNEL: &str = "#c";
 /// Maximum number of unacknowledged messages per client.
 const MAX_PENDING_MESSAGES: usize = 24;
@@ -112,6 +112,10 @@ impl Client {
             }
             2 if self.has_account && channel == ARCHIVED_CHANNEL => {
                 self.send_line(&format!("CHANSERV ARCHIVE {channel}"));
+                if env.rng.one_in(2) {
+                    self.send_line(&format!("CHANSERV DROP {channel}"));
+                    self.send_line(&format!("CHANSERV RESTORE {channel}"));
+                }
                 format!("CHANSERV REOPEN {channel}")
             }
             2 => format!("MODE {channel} +o {member}"),

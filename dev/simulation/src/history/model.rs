@@ -243,7 +243,11 @@ impl ShardHistory {
         let has_left = |person| self.departed_guests.contains(person);
         for (key, messages) in &mut self.conversations {
             let cause = match key {
-                ConversationKey::Channel(id) if shard.channel(*id).is_none() => RemovalCause::ChannelEnded,
+                ConversationKey::Channel(id)
+                    if shard.channel(*id).is_none() && shard.deleted_channel(*id).is_none() =>
+                {
+                    RemovalCause::ChannelEnded
+                }
                 ConversationKey::Between(one, other) if has_left(one) && has_left(other) => {
                     RemovalCause::GuestsLeft
                 }

@@ -102,7 +102,6 @@ fn configured_fields(config: &NodeConfig) -> impl Iterator<Item = (&'static str,
         ("spec.chat.hooks", Feature::Webhooks, !hooks.is_empty()),
         ("spec.files", Feature::Files, files.is_some()),
         ("spec.push", Feature::Push, push.is_some()),
-        ("spec.chat.keepChannels", Feature::KeptChannels, chat.keep_channels),
         ("the mode H in spec.chat.channels[].modes", Feature::RestrictedBroadcastsMode, restricts_broadcasts),
         ("the mode u in spec.chat.channels[].modes", Feature::Auditoriums, has_auditorium),
     ]

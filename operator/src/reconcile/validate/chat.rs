@@ -65,7 +65,7 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
     ChatSettings {
         motd,
         channels,
-        keep_channels: keep_channels.unwrap_or(false),
+        keep_channels: keep_channels.unwrap_or(true),
         history: config::HistorySettings {
             max_age: history.max_age.as_ref().map(|text| {
                 errors.parse_bounded_duration("spec.chat.history.maxAge", text, setting_ranges::HISTORY_AGE)

@@ -1,8 +1,11 @@
 //! Parses `ChanServ` commands, and proposes their changes to the log.
 //!
-//! `registration.rs`, `ranks.rs` and `archiving.rs` contain the handlers.
+//! `registration.rs`, `ranks.rs`, `archiving.rs` and `dropping.rs` contain the handlers. `adoption.rs` keeps channels
+//! without a command.
 
+pub(crate) mod adoption;
 pub(crate) mod archiving;
+mod dropping;
 pub(crate) mod ranks;
 pub(crate) mod registration;
 
@@ -19,10 +22,11 @@ use crate::{
         archives::archived_message,
         channel_service::{
             archiving::{archive_channel, list_archived_channels, reopen_channel},
+            dropping::{drop_channel, handle_restore},
             ranks::{change_access, list_access, parse_rank, promote_member},
             registration::{
-                describe_registration, keep_channel, list_own_channels, register_channel, transfer_channel,
-                unregister_channel,
+                describe_registration, describe_succession, is_orphaned, keep_channel, list_own_channels,
+                register_channel, take_over_channel, transfer_channel,
             },
         },
         params::require_channel,
@@ -35,7 +39,7 @@ use crate::{
 
 const HELP: &[&str] = &[
     "REGISTER <channel>: keeps a channel that you are the operator of, with its modes, topic and history",
-    "KEEP <channel>: like REGISTER, but the channel also outlives your account",
+    "KEEP <channel>: like REGISTER; both also take over a channel that has no founder",
     "OP <channel> [<nick>]: makes you or somebody else operator; HALFOP and VOICE likewise",
     "ACCESS <channel>: lists the accounts that get a rank when they join",
     "ACCESS <channel> ADD <account> ADMIN|OP|HALFOP|VOICE: adds one",
@@ -46,7 +50,8 @@ const HELP: &[&str] = &[
     "ARCHIVE <channel>: makes it read-only and removes everybody from it; its history stays readable",
     "REOPEN <channel>: makes an archived channel writable again",
     "ARCHIVED [<words>]: lists archived channels; read one with /quote CHATHISTORY LATEST <channel> * 100",
-    "DROP <channel>: ends its registration, so its history is deleted as soon as it is empty, or at once if it is archived",
+    "DROP <channel>: ends its registration, so it is deleted as soon as it is empty, or at once if it is archived",
+    "RESTORE <channel> [<new name>]: undoes DROP, until the grace period has passed",
 ];
 
 /// The target channel of a ChanServ command, and the account of the user who sent it.
@@ -79,6 +84,9 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
         cx.notice_from(Service::ChanServ, text);
         return LineOutcome::Done;
     }
+    if command == "RESTORE" {
+        return handle_restore(cx, name, words.get(2).copied());
+    }
     let account = cx.room.replicas.directory().account_of(cx.identity.user).map(Account::id);
     // A founder can manage a secret channel without joining it, and an account in its access list can archive it.
     let may_archive = |channel: &ChannelRef| {
@@ -102,6 +110,7 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
     }
     let context = ChanServContext { channel: &channel, account };
     let result = match (&*command, &words[2..]) {
+        ("REGISTER" | "KEEP", _) if is_orphaned(cx.room, &channel) => take_over_channel(cx, &context),
         ("REGISTER" | "KEEP" | "OP" | "HALFOP" | "VOICE", _) | ("ACCESS", [_, _, ..])
             if cx.room.replicas.is_archived(channel.id) =>
         {
@@ -121,9 +130,9 @@ pub(crate) fn handle_chanserv(cx: &mut CommandContext<'_>, text: &str) -> LineOu
         ("ACCESS", [change, account, rank @ ..]) => change_access(cx, &context, change, account, rank),
         ("INFO", _) => {
             cx.audit_channel_read(name, ChannelData::Registration);
-            Err(describe_registration(cx.room, &channel))
+            Err(describe_registration(cx.room, &channel, cx.identity.user))
         }
-        ("DROP" | "UNREGISTER", _) => unregister_channel(cx, &context),
+        ("DROP" | "UNREGISTER", _) => drop_channel(cx, &context),
         _ => Err("Write /msg ChanServ HELP for what you can ask.".to_owned()),
     };
     if let Err(text) = result {
@@ -159,11 +168,9 @@ fn change_registration(
 fn require_founder(cx: &CommandContext<'_>, context: &ChanServContext<'_>) -> Result<AccountId, String> {
     let founder = &find_registration(cx.room, context.channel)?.founder;
     if !cx.room.is_server_operator(cx.identity.user) && context.require_account()? != *founder {
-        if !cx.room.replicas.directory().is_account_retained(founder) {
-            return Err(format!(
-                "The account that founded {} has been deleted. Ask a server operator.",
-                context.channel.name
-            ));
+        if is_orphaned(cx.room, context.channel) {
+            let succession = describe_succession(cx.room, context.channel, cx.identity.user);
+            return Err(format!("{} has no founder. {succession}", context.channel.name));
         }
         return Err(format!("Only {}, who registered {}, can do that.", founder.name, context.channel.name));
     }

@@ -84,6 +84,7 @@ pub(super) fn list_access(cx: &mut CommandContext<'_>, context: &ChanServContext
     cx.audit_channel_read(name, ChannelData::AccessList);
     let founder = find_registration(cx.room, context.channel)
         .ok()
+        .filter(|found| !found.awaits_founder())
         .map(|found| (&*found.founder.name, MemberRank::Founder));
     let mut entries = founder.into_iter().chain(list.iter()).peekable();
     if entries.peek().is_none() {
@@ -153,7 +154,7 @@ pub(super) fn change_access(
 }
 
 /// Returns an ID that no account has. It stands for a guest, or for a deleted account called `name`.
-fn unknown_account(name: &str) -> AccountId {
+pub(super) fn unknown_account(name: &str) -> AccountId {
     AccountId { name: name.into(), registered_at_ms: 0 }
 }
 

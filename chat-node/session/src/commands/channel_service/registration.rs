@@ -1,13 +1,17 @@
-//! Registers, keeps, transfers and drops channels, and enforces the limits on registrations.
+//! Registers, keeps and transfers channels, and enforces the limits on registrations.
 
 use std::sync::Arc;
 
 use chat_features::Feature;
 use chat_protocol::UnixMillis;
 use chat_state::{
-    channels::{MAX_REGISTERED_CHANNELS, action::UserAction},
+    channels::{
+        Channel, ChannelShard, MAX_REGISTERED_CHANNELS, Registration,
+        action::{ServerAction, UserAction},
+    },
     command::{AccountId, MemberRank},
     directory::Account,
+    ids::UserId,
 };
 
 use crate::{
@@ -18,7 +22,7 @@ use crate::{
         long_reply::WorkBudget,
     },
     rate_limits::storage_quota::StoredItem,
-    room::{RoomView, replicas::ChannelRef},
+    room::{RoomView, founders::Successors, replicas::ChannelRef},
     service::Service,
 };
 
@@ -26,11 +30,65 @@ pub(super) fn register_channel(
     cx: &mut CommandContext<'_>,
     context: &ChanServContext<'_>,
 ) -> Result<(), String> {
-    let founder = prepare_registration(cx, context)?;
+    let channel = context.channel.id;
     let done = format!("{} is registered, and you are its founder.", context.channel.name);
-    let action = UserAction::Register { channel: context.channel.id, founder: &founder };
-    change_registration(cx, context, action, done);
+    // Clients that register each channel that they create get the same response if their JOIN has kept it.
+    if let Ok(Registration { founder, .. }) = find_registration(cx.room, context.channel)
+        && context.account.as_ref() == Some(founder)
+        && cx.room.replicas.shard(channel.shard).is_kept(channel)
+    {
+        change_registration(cx, context, UserAction::Keep { channel, founder }, done);
+        return Ok(());
+    }
+    let founder = prepare_registration(cx, context)?;
+    change_registration(cx, context, UserAction::Register { channel, founder: &founder }, done);
     Ok(())
+}
+
+/// Makes the requester the founder of a registered channel that has none.
+pub(super) fn take_over_channel(
+    cx: &mut CommandContext<'_>,
+    context: &ChanServContext<'_>,
+) -> Result<(), String> {
+    require_kept_channels(cx)?;
+    let (room, user) = (cx.room, cx.identity.user);
+    let ChannelRef { id: channel, name } = context.channel;
+    let to = context.require_account()?;
+    let is_successor =
+        room.replicas.channel_by_id(*channel).is_some_and(|found| room.is_successor(user, found));
+    if !is_successor && !room.is_server_operator(user) {
+        return Err(format!(
+            "You cannot take over {name}. {}",
+            describe_succession(room, context.channel, user)
+        ));
+    }
+    if !room.replicas.is_archived(*channel) {
+        require_founder_capacity(cx, &to)?;
+    }
+    // The shard rejects the transfer if another account has taken over the channel in the meantime.
+    let by = &find_registration(room, context.channel)?.founder;
+    let done = format!("{name} is registered, and you are its founder.");
+    change_registration(cx, context, UserAction::Transfer { channel: *channel, by, to: &to }, done);
+    Ok(())
+}
+
+/// Returns whether the channel is registered, but has no founder.
+pub(super) fn is_orphaned(room: &RoomView, channel: &ChannelRef) -> bool {
+    find_registration(room, channel).is_ok_and(|found| found.is_orphaned(room.replicas.directory()))
+}
+
+/// Tells `user` who can take over a channel that has no founder, and how.
+pub(super) fn describe_succession(room: &RoomView, channel: &ChannelRef, user: UserId) -> String {
+    let Some(found) = room.replicas.channel_by_id(channel.id) else { return String::new() };
+    let may_see_members = found.member(user).is_some() && found.shows_all_members_to(user);
+    let who = match room.successors(found) {
+        _ if room.is_successor(user, found) => "You",
+        Successors::Rank(MemberRank::Operator) => "Its operators",
+        Successors::Rank(_) => "Its admins",
+        Successors::Oldest(account) if may_see_members => &*account.name,
+        Successors::Oldest(_) => "Its member with the oldest account",
+    };
+    format!("{who} or a server operator can become the founder with /msg ChanServ KEEP {}", channel.name)
 }
 
 pub(super) fn keep_channel(cx: &mut CommandContext<'_>, context: &ChanServContext<'_>) -> Result<(), String> {
@@ -72,21 +130,6 @@ pub(super) fn transfer_channel(
     }
     let done = format!("{} is now the founder of {name}.", to.name);
     change_registration(cx, context, UserAction::Transfer { channel: *channel, by: &by, to: &to }, done);
-    Ok(())
-}
-
-pub(super) fn unregister_channel(
-    cx: &mut CommandContext<'_>,
-    context: &ChanServContext<'_>,
-) -> Result<(), String> {
-    let by = require_founder(cx, context)?;
-    let name = &context.channel.name;
-    let done = if cx.room.replicas.is_archived(context.channel.id) {
-        format!("{name} is deleted, with its history.")
-    } else {
-        format!("{name} is not registered any more. Its history is deleted as soon as it is empty.")
-    };
-    change_registration(cx, context, UserAction::Unregister { channel: context.channel.id, by: &by }, done);
     Ok(())
 }
 
@@ -133,15 +176,52 @@ fn prepare_registration(
 }
 
 /// Checks a new registration of the channel `name` against the limits of the account and the shard, and
-/// charges it to the client's storage quota. Returns an error message for the user if a limit is reached.
+/// charges it to the client's storage quota. At a limit, an unused channel is deleted to make room. Returns an error
+/// message for the user if there is none.
 pub(crate) fn charge_registration(
     cx: &mut CommandContext<'_>,
     founder: &AccountId,
     name: &str,
 ) -> Result<(), String> {
-    require_founder_capacity(cx, founder)?;
-    require_shard_capacity(cx.room, name)?;
-    cx.charge_storage_quota(StoredItem::ChannelRegistration)
+    let room = cx.room;
+    let mut unused = Vec::new();
+    if let Err(reason) = require_founder_capacity(cx, founder) {
+        let is_own = |registration: &Registration| registration.founder == *founder;
+        let found = room.replicas.channels().iter().filter_map(|shard| find_unused_channel(shard, is_own));
+        unused.push(found.min_by_key(|channel| channel.created_ms).ok_or(reason)?);
+    }
+    let shard = room.replicas.shard(room.replicas.shard_of(name));
+    if let Err(reason) = require_shard_capacity(room, name)
+        && !unused.iter().any(|channel| channel.id.shard == shard.shard())
+    {
+        let is_expendable = |registration: &Registration| {
+            registration.founder == *founder || registration.is_orphaned(room.replicas.directory())
+        };
+        unused.push(find_unused_channel(shard, is_expendable).ok_or(reason)?);
+    }
+    cx.charge_storage_quota(StoredItem::ChannelRegistration)?;
+    for channel in unused {
+        let level = room.replicas.shard(channel.id.shard).level();
+        let command = ServerAction::RemoveUnusedChannel { channel: channel.id }.encode(level);
+        cx.propose_untracked(channel.id.shard, None, command);
+        let text = format!("To make room for {name}, the empty channel {} is deleted.", channel.name);
+        cx.notice_from(Service::ChanServ, &text);
+    }
+    Ok(())
+}
+
+/// Returns the oldest unused channel of `shard` whose registration matches `is_expendable`.
+fn find_unused_channel(
+    shard: &ChannelShard,
+    is_expendable: impl Fn(&Registration) -> bool,
+) -> Option<&Channel> {
+    if !shard.level().supports(Feature::ChannelAdoption) {
+        return None;
+    }
+    let mut registrations = shard.registrations();
+    let (id, _) =
+        registrations.find(|(id, found)| is_expendable(found) && shard.is_unused_registration(*id))?;
+    shard.channel(id)
 }
 
 /// Returns an error message for the user if `founder` cannot have another open registered channel.
@@ -194,12 +274,17 @@ fn founded_channels(cx: &mut CommandContext<'_>, founder: &AccountId) -> Vec<Arc
     names
 }
 
-pub(super) fn describe_registration(room: &RoomView, channel: &ChannelRef) -> String {
+pub(super) fn describe_registration(room: &RoomView, channel: &ChannelRef, user: UserId) -> String {
     match find_registration(room, channel) {
         Ok(found) => {
             let since = UnixMillis(found.registered_at_ms);
-            let mut text = format!("{} was registered by {} at {since}.", channel.name, found.founder.name);
-            if !room.replicas.directory().is_account_retained(&found.founder) {
+            let is_orphaned = found.is_orphaned(room.replicas.directory());
+            let mut text = if found.awaits_founder() {
+                format!("{} has no founder. Accounts have used it since {since}.", channel.name)
+            } else {
+                format!("{} was registered by {} at {since}.", channel.name, found.founder.name)
+            };
+            if is_orphaned && !found.awaits_founder() {
                 text.push_str(" That account has been deleted.");
             }
             let shard = room.replicas.shard(channel.id.shard);
@@ -208,6 +293,9 @@ pub(super) fn describe_registration(room: &RoomView, channel: &ChannelRef) -> St
                 text = format!("{text} The channel was archived by {} at {at}.", archive.archived_by);
             } else if shard.is_kept(channel.id) {
                 text.push_str(" The channel is kept until it is dropped.");
+            }
+            if is_orphaned {
+                text = format!("{text} {}", describe_succession(room, channel, user));
             }
             text
         }

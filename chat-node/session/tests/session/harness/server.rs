@@ -53,7 +53,7 @@ impl Options {
             hide_addresses: false,
             stay_signed_in_ms: DEFAULT_STAY_SIGNED_IN.as_millis(),
             offline_messages: true,
-            keep_channels: false,
+            keep_channels: contract::config::NodeConfig::default().chat.keep_channels,
             registered_channels: contract::config::DEFAULT_REGISTERED_CHANNELS_PER_ACCOUNT,
             account_registration: true,
             server_operators: Vec::new(),

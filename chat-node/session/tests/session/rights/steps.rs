@@ -68,6 +68,8 @@ pub(crate) enum Step {
     },
     /// A server operator ends a channel's registration.
     DropChannel(Name),
+    /// A server operator restores a dropped channel.
+    RestoreChannel(Name),
     /// A hook tries to post a message to the channel.
     PostByHook(Name),
     ResumeWindowPasses,
@@ -105,6 +107,7 @@ impl Step {
             Self::Connect { nick: name, .. }
             | Self::TransferChannel { channel: name, .. }
             | Self::DropChannel(name)
+            | Self::RestoreChannel(name)
             | Self::PostByHook(name)
             | Self::By(
                 _,
@@ -258,6 +261,7 @@ pub(crate) enum Moderation {
     Keep,
     Transfer(Name),
     Unregister,
+    Restore,
     Archive,
     Reopen,
     Access(Name, Option<Rank>),

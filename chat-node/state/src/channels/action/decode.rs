@@ -88,6 +88,9 @@ impl<'a> ChannelAction<'a> {
             Stored::Reopen { channel, account, prefix } => {
                 by_member(UserAction::Reopen { channel: *channel, account: account.as_ref(), prefix })
             }
+            Stored::Restore { channel, by, name } => {
+                by_member(UserAction::Restore { channel: *channel, by, name })
+            }
 
             Stored::ForgetUser { user, closing, prefix, reason } => {
                 removal(*user, Heir::None, *closing, prefix, reason)
@@ -138,6 +141,12 @@ impl<'a> ChannelAction<'a> {
             }
             &Stored::UnregisterOrphaned { channel } => {
                 Self::Server(ServerAction::UnregisterOrphaned { channel })
+            }
+            Stored::Adopt { channel, founder } => {
+                Self::Server(ServerAction::Adopt { channel: *channel, founder: founder.as_ref() })
+            }
+            &Stored::RemoveUnusedChannel { channel } => {
+                Self::Server(ServerAction::RemoveUnusedChannel { channel })
             }
             Stored::DropMessageIds { sessions } => Self::Server(ServerAction::DropMessageIds { sessions }),
             &Stored::ShedHistory { through, until_ms } => {

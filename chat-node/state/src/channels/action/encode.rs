@@ -75,6 +75,9 @@ impl UserAction<'_> {
             Self::Reopen { channel, account, prefix } => {
                 Stored::Reopen { channel, account: account.cloned(), prefix: Arc::clone(prefix) }
             }
+            Self::Restore { channel, by, name } => {
+                Stored::Restore { channel, by: by.clone(), name: name.to_owned() }
+            }
         };
         Command::Channel(match authority {
             Authority::Member => command,
@@ -113,6 +116,8 @@ impl ServerAction<'_> {
                 by: Arc::clone(by),
             },
             Self::UnregisterOrphaned { channel } => Stored::UnregisterOrphaned { channel },
+            Self::Adopt { channel, founder } => Stored::Adopt { channel, founder: founder.cloned() },
+            Self::RemoveUnusedChannel { channel } => Stored::RemoveUnusedChannel { channel },
             Self::DropMessageIds { sessions } => Stored::DropMessageIds { sessions: sessions.to_vec() },
             Self::ShedHistory { through, until_ms } => Stored::ShedHistory { through, until_ms },
             Self::PostHookMessage { message, tags } => {

@@ -109,6 +109,12 @@ pub enum UserAction<'a> {
         account: Option<&'a ActingAccount>,
         prefix: &'a Arc<str>,
     },
+    /// Undoes `Unregister`. A deleted channel returns under `name`.
+    Restore {
+        channel: ChannelId,
+        by: &'a AccountId,
+        name: &'a str,
+    },
 }
 
 /// An action that a chat node requests on its own behalf. The stored commands document the fields.
@@ -154,6 +160,13 @@ pub enum ServerAction<'a> {
         by: &'a Arc<str>,
     },
     UnregisterOrphaned {
+        channel: ChannelId,
+    },
+    Adopt {
+        channel: ChannelId,
+        founder: Option<&'a AccountId>,
+    },
+    RemoveUnusedChannel {
         channel: ChannelId,
     },
     DropMessageIds {

@@ -2,20 +2,21 @@
 
 use chat_state::{
     command::{
-        ActingAccount, Attestation, AttestedUser, ChannelCommand, Command, Credentials, DirectoryCommand,
-        Fact, HostKey, IdentityHash, MemberRank, NameSource, OpenSession, PasswordKeys, ProviderCommand,
-        SignInProof, SignedIn, TokenHash,
+        ActingAccount, Attestation, AttestedUser, ChannelCommand, Command, CommonCommand, Credentials,
+        DirectoryCommand, Fact, HostKey, IdentityHash, MemberRank, NameSource, OpenSession, PasswordKeys,
+        ProviderCommand, SignInProof, SignedIn, TokenHash,
     },
+    deletions::{Deletion, DeletionTarget},
     directory::Account,
     event::EventKind,
-    ids::{ChannelId, Generation, ShardId, UserId},
+    ids::{Generation, ShardId, UserId},
     outcome::Outcome,
 };
 
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
 /// Number of account actions that `run_account_step` supports.
-pub const ACTION_COUNT: u8 = 25;
+pub const ACTION_COUNT: u8 = 26;
 
 fn password(n: usize) -> PasswordKeys {
     let byte = n as u8;
@@ -97,7 +98,8 @@ impl Scenario {
                 DirectoryCommand::SetSuspended { account: NICKS[n].into(), is_suspended: kind == 20 }
             }
             22..=24 => return self.sync_memberships(client, n),
-            11 => return self.run_account_cleanup_jobs(client),
+            11 => return self.run_account_cleanup_jobs(client, n),
+            25 => return self.drop_and_restore(client, n),
             _ => return self.change_registration(client, kind, n),
         };
         self.room.directory_request(client, command);
@@ -131,20 +133,53 @@ impl Scenario {
         }
     }
 
-    /// Runs the background jobs that remove expired offline users and drop the channel registrations of
-    /// deleted accounts.
-    fn run_account_cleanup_jobs(&mut self, client: ClientSession) {
+    /// Runs the background jobs that remove expired offline users, and that adopt, remove or delete channels.
+    fn run_account_cleanup_jobs(&mut self, client: ClientSession, n: usize) {
         let absent: Vec<UserId> = self.room.directory.expired_absent_users(self.room.now_ms).collect();
         for user in absent {
             self.room.propose_to_directory(client.node, DirectoryCommand::CloseAbsentUser { user });
         }
         for shard in (1..=self.room.shard_count()).map(ShardId) {
-            let abandoned: Vec<ChannelId> =
-                self.room.shard(shard).abandoned_channels(&self.room.directory).collect();
-            for channel in abandoned {
-                let command = Command::Channel(ChannelCommand::UnregisterOrphaned { channel });
+            let found = self.room.shard(shard);
+            let deletions = found.deleted_channels().filter(|_| n == 0).map(|deleted| {
+                Command::Common(CommonCommand::Delete(Deletion {
+                    subject: DeletionTarget::Channel(deleted.channel.id),
+                    since_ms: deleted.deadline.since_ms,
+                    is_confirmed: true,
+                }))
+            });
+            let founder = self.room.directory.account(NICKS[n]).map(Account::id);
+            let updates =
+                found.channels().map(|channel| channel.id).map(|channel| match found.registration(channel) {
+                    Some(found) if !found.awaits_founder() && found.is_orphaned(&self.room.directory) => {
+                        ChannelCommand::UnregisterOrphaned { channel }
+                    }
+                    Some(_) if n == 1 => ChannelCommand::RemoveUnusedChannel { channel },
+                    _ => ChannelCommand::Adopt { channel, founder: founder.clone() },
+                });
+            for command in deletions.chain(updates.map(Command::Channel)).collect::<Vec<_>>() {
                 self.room.propose_as_node(client.node, shard, command);
             }
+        }
+    }
+
+    /// Drops a channel as a server operator. If `n` is even, also tries to restore the channel.
+    fn drop_and_restore(&mut self, client: ClientSession, n: usize) {
+        let Some(channel) = self.channel(n % 4) else { return };
+        let shard = self.room.shard(channel.shard);
+        let Some((found, registration)) = shard.channel(channel).zip(shard.registration(channel)) else {
+            return;
+        };
+        let (by, name) = (registration.founder.clone(), found.name.to_string());
+        let by_force = |command| ChannelCommand::AsServerOperator(Box::new(command));
+        self.room.request(
+            client,
+            channel.shard,
+            by_force(ChannelCommand::Unregister { channel, by: by.clone() }),
+        );
+        if n.is_multiple_of(2) {
+            let restore = ChannelCommand::Restore { channel, by, name };
+            self.room.request(client, channel.shard, if n == 2 { restore } else { by_force(restore) });
         }
     }
 

@@ -99,7 +99,6 @@ fn missing_token_is_reported_while_the_room_stays_ready() {
 fn settings_of_level_6_are_reported_in_a_room_held_at_level_5() {
     for (chat, field) in [
         (chat_with_hook(), "spec.chat.hooks"),
-        (json!({"keepChannels": true}), "spec.chat.keepChannels"),
         (json!({"channels": [{"name": "#all", "modes": "Ht"}]}), "mode H"),
         (json!({"history": {"maxSharePercent": 10}}), "spec.chat.history.maxSharePercent"),
     ] {

@@ -42,7 +42,7 @@ fn reloadable_settings_restart_no_node() {
         ("chat.hooks", json!([{"name": "ci", "channel": "#lounge"}])),
         ("chat.hooks", json!([{"name": "ci", "channel": "#lounge", "messagesPerMinute": 5}])),
         ("chat.hooks", json!([])),
-        ("chat.keepChannels", json!(true)),
+        ("chat.keepChannels", json!(false)),
         ("chat.limits.registeredChannelsPerAccount", json!(500)),
         ("chat.motd", json!("Hello")),
         ("chat.accounts.registration", json!("Closed")),

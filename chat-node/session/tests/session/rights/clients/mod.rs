@@ -141,6 +141,8 @@ impl Clients {
         let level = if awaits_upgrade { LEVEL_BEFORE_RULES } else { FeatureLevel::SUPPORTED };
         let room = Room::new(shards, settings, limits, level, |config| {
             config.identity_provider = Some("https://login.test".into());
+            // The steps choose the lifetime of each channel.
+            config.keep_channels = false;
             config.access.stay_signed_in_ms = lifetime_ms(DEVICE_TOKEN_LIFETIME_WINDOWS);
             config.push = Some(Push { allowed_hosts: vec!["push.invalid".into()], ..Push::default() });
         });
@@ -190,6 +192,7 @@ impl Clients {
             Step::TransferChannel { channel, account } => {
                 self.as_server_operator(&format!("CS TRANSFER {channel} {account}"));
             }
+            Step::RestoreChannel(channel) => self.as_server_operator(&format!("CS RESTORE {channel}")),
             Step::DropChannel(channel) => self.as_server_operator(&format!("CS DROP {channel}")),
             Step::PostByHook(channel) => self.post_by_hook(channel, context.message),
             Step::ResumeWindowPasses => {
@@ -433,6 +436,7 @@ fn moderation_line(channel: Name, moderation: Moderation) -> String {
         Moderation::RestrictBroadcasts(is_set) => mode(is_set, "H"),
         Moderation::Archive => format!("CS ARCHIVE {channel}"),
         Moderation::Reopen => format!("CS REOPEN {channel}"),
+        Moderation::Restore => format!("CS RESTORE {channel}"),
         Moderation::Unregister => format!("CS DROP {channel}"),
         Moderation::Access(account, Some(rank)) => format!("CS ACCESS {channel} ADD {account} {rank:?}"),
         Moderation::Access(account, None) => format!("CS ACCESS {channel} DEL {account}"),

@@ -241,13 +241,25 @@ impl StepGenerator {
         let change =
             self.pick(&[Moderation::Keep, Moderation::Keep, transfer, transfer, Moderation::Unregister]);
         let (mut steps, device) = match (self.below(10), founder) {
-            (0, _) => return vec![Step::DropChannel(channel)],
+            (0, _) => return self.drop_and_restore(channel, connected),
             (1 | 2, _) => return vec![Step::TransferChannel { channel, account }],
             (3, Some(founder)) if founder != REGULAR => self.replace_account(model, founder),
             (4 | 5, _) => (Vec::new(), self.pick(connected)),
             _ => (Vec::new(), moderator(model, channel, connected)),
         };
         steps.push(Step::By(device, Action::Moderate(channel, change)));
+        if change == Moderation::Unregister && self.chance(50) {
+            steps.push(Step::By(device, Action::Moderate(channel, Moderation::Restore)));
+        }
+        steps
+    }
+
+    /// Generates steps in which a server operator drops a channel, and a client and perhaps a server operator try to
+    /// restore it.
+    fn drop_and_restore(&mut self, name: Name, connected: &[Device]) -> Vec<Step> {
+        let attempt = Step::By(self.pick(connected), Action::Moderate(name, Moderation::Restore));
+        let mut steps = vec![Step::DropChannel(name), attempt];
+        steps.extend(self.chance(50).then_some(Step::RestoreChannel(name)));
         steps
     }
 
@@ -269,7 +281,7 @@ impl StepGenerator {
     fn end_archive(&mut self, name: Name, connected: &[Device]) -> Vec<Step> {
         let by_all = |action| connected.iter().map(move |device| Step::By(*device, action));
         let attempts = if self.chance(25) {
-            vec![Step::DropChannel(name)]
+            self.drop_and_restore(name, connected)
         } else {
             by_all(Action::Moderate(name, Moderation::Reopen)).collect()
         };

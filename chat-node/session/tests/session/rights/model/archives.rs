@@ -41,6 +41,7 @@ impl Model {
             channel.access.insert(user, Rank::Founder);
         }
         channel.is_kept = true;
+        channel.dropped = None;
         channel.awaits_return = false;
         channel.has_lost_member_to_outage = false;
         let mut former_members = FormerMembers::new();

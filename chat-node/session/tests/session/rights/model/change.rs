@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Conversation, Expected, Model, User, read::Message, sources::Basis, users::Ending};
-use crate::rights::steps::{Device, Proof, Rank, Setting, SignIn};
+use crate::rights::steps::{Device, Proof, Setting, SignIn};
 
 impl Model {
     /// Sets a new password. `by` is the owner's session that does so, or `None` for an administrator.
@@ -60,7 +60,7 @@ impl Model {
         (!is_unspecified).then_some(user)
     }
 
-    /// Deletes an account with its permissions, and the registrations of its channels that are not kept.
+    /// Deletes an account with its permissions. Its channels stay.
     ///
     /// Unless accounts are required, its clients stay connected as the guests that they were before signing in.
     /// Its messages are kept.
@@ -88,9 +88,7 @@ impl Model {
         }
         for channel in self.channels.values_mut() {
             channel.invitations.remove(&account);
-            if channel.access.remove(&account) == Some(Rank::Founder) && !channel.is_kept {
-                channel.access.clear();
-            }
+            channel.access.remove(&account);
         }
         self.follow_sources();
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Expected, MessageNumber, Model, Presence, PresenceId, User,
     archives::FormerMembers,
+    kept_channels::Dropped,
     sources::{Basis, Member},
 };
 use crate::rights::steps::{Key, Mask, Name, Rank};
@@ -77,8 +78,10 @@ pub(crate) struct Channel {
     pub(super) has_lost_member_to_outage: bool,
     /// The access list, including the founder. Empty unless the channel is registered or declared.
     pub(crate) access: BTreeMap<User, Rank>,
-    /// Whether the registration outlives the founder's account.
+    /// Whether the channel is registered. Its founder's account may have been deleted.
     pub(super) is_kept: bool,
+    /// `Some` if the registration was dropped, and can be restored.
+    pub(super) dropped: Option<Dropped>,
     /// `Some` while the channel is archived.
     pub(super) former_members: Option<FormerMembers>,
     /// The accounts that have joined, and have neither parted nor been kicked.
@@ -264,8 +267,9 @@ impl Model {
         let was_let_in =
             |channel: &Channel| channel.members.contains_key(&presence) && channel.let_in.contains(&presence);
         let guest = self.presences[&presence].guest;
-        (!self.channels.values().any(|channel| was_let_in(channel) || channel.was_member(guest)))
-            .then_some(())
+        let mut channels =
+            self.channels.values().chain(self.deleted_channels.iter().map(|(_, channel)| channel));
+        (!channels.any(|channel| was_let_in(channel) || channel.was_member(guest))).then_some(())
     }
 
     /// Transfers the channels of a guest who signs in to `account`, which then bypasses `+i` and `+k` there.
@@ -281,9 +285,14 @@ impl Model {
     }
 
     pub(super) fn end_empty_channels(&mut self) {
-        self.channels.retain(|_, channel| {
+        let has_ended = |_: &Name, channel: &mut Channel| {
             let is_retained = channel.awaits_return || channel.has_lost_member_to_outage;
-            !channel.members.is_empty() || !channel.is_temporary() || is_retained
-        });
+            channel.members.is_empty() && channel.is_temporary() && !is_retained
+        };
+        for (name, channel) in self.channels.extract_if(.., has_ended).collect::<Vec<_>>() {
+            if channel.dropped.is_some() {
+                self.delete_dropped(name, channel);
+            }
+        }
     }
 }

@@ -1,9 +1,27 @@
 //! Rules for the lifetime and ownership of channels: "Keep a channel" in `docs/chat/permissions.md`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, Model, PresenceId, User, join::Channel, sources::Basis};
+use super::{
+    Account, Expected, Model, PresenceId, User,
+    join::Channel,
+    sources::{Basis, Member},
+};
 use crate::rights::steps::{Name, Rank};
+
+/// A registration that was dropped.
+#[derive(Clone)]
+pub(super) struct Dropped {
+    access: BTreeMap<User, Rank>,
+    by: Restorer,
+}
+
+/// Who drops or restores a channel. Server operators can restore every channel, and a founder only its own drop.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Restorer {
+    Founder(User),
+    ServerOperator,
+}
 
 impl Channel {
     pub(super) fn is_temporary(&self) -> bool {
@@ -47,18 +65,90 @@ impl Model {
             member.independent_ranks.insert(Rank::Founder);
             member.basis = Basis::Nothing;
         }
-        self.unregister(name)
+        self.unregister(name, Restorer::Founder(self.presences[&presence].user))
     }
 
-    pub(super) fn unregister(&mut self, name: Name) -> Option<()> {
+    pub(super) fn unregister(&mut self, name: Name, by: Restorer) -> Option<()> {
         let channel = self.channels.get_mut(name)?;
-        if !channel.is_declared {
-            channel.access.clear();
+        if channel.is_kept {
+            let access = std::mem::take(&mut channel.access);
+            channel.dropped = (!self.awaits_upgrade).then_some(Dropped { access, by });
             channel.is_kept = false;
-            channel.former_members = None;
         }
         self.end_empty_channels();
         Some(())
+    }
+
+    /// Removes a dropped channel that has ended from the channel lists, and retains it if it has messages.
+    pub(super) fn delete_dropped(&mut self, name: Name, mut channel: Channel) {
+        for account in &channel.joined_accounts {
+            self.accounts.entry(*account).and_modify(|account| _ = account.channels.remove(name));
+        }
+        if !channel.history.is_empty() {
+            channel.former_members.get_or_insert_default();
+            self.deleted_channels.push((name, channel));
+        }
+    }
+
+    /// Undoes the drop of a channel. A channel that has ended returns as an archive, unless its name is taken.
+    pub(super) fn restore(&mut self, name: Name, by: Restorer) -> Option<()> {
+        let is_permitted = |channel: &Channel| {
+            channel.dropped.as_ref().is_some_and(|dropped| by == Restorer::ServerOperator || by == dropped.by)
+        };
+        if !self.channels.contains_key(name) {
+            let deleted = self.deleted_channels.iter().enumerate();
+            let permitted = deleted.filter(|(_, (of, channel))| *of == name && is_permitted(channel));
+            match permitted.map(|(index, _)| index).collect::<Vec<_>>()[..] {
+                [] => return Some(()),
+                [index] => self.channels.extend([self.deleted_channels.remove(index)]),
+                // The model does not record which channel is the newest.
+                _ => return None,
+            }
+        }
+        let channel = self.channels.get_mut(name)?;
+        if is_permitted(channel) {
+            channel.access = channel.dropped.take()?.access;
+            channel.access.retain(|account, _| self.accounts.contains_key(account));
+            channel.is_kept = true;
+        }
+        Some(())
+    }
+
+    /// Makes the user the founder of a kept channel that has none, if no other user has a better claim.
+    pub(super) fn take_over(&mut self, presence: PresenceId, name: Name) -> Option<()> {
+        let (user, channel) = (self.presences[&presence].user, &self.channels[name]);
+        let is_member = channel.members.contains_key(&presence);
+        let is_visible = is_member || !(channel.is_secret || channel.is_archived());
+        is_visible.then_some(())?;
+        if !self.accounts.contains_key(&user) {
+            return Some(());
+        }
+        let rank = channel.rank_of(presence).max(channel.account_rank(user));
+        let is_active = |user: &User| {
+            let account = &self.accounts[user];
+            !account.is_locked && !self.suspended.contains(account.name)
+        };
+        let listed = channel.access.iter().filter(|(account, _)| is_active(account));
+        let listed_rank = listed.map(|(_, rank)| *rank).max();
+        if rank >= listed_rank.max(Some(Rank::Op)) {
+            return self.transfer(name, user);
+        }
+        if listed_rank >= Some(Rank::Op) {
+            return Some(());
+        }
+        let is_operator = |member: &Member| member.rank() >= Some(Rank::Op) && !member.is_self_appointed;
+        if channel.members.values().any(is_operator) {
+            return Some(());
+        }
+        // The model does not know the order of the accounts, so it covers only a sole member.
+        let mut accounts =
+            channel.joined_accounts.iter().filter(|account| self.accounts.contains_key(account));
+        let is_sole_member = is_member && accounts.next() == Some(&user) && accounts.next().is_none();
+        let is_certain = |account: &Account| !account.unspecified_channels.contains(name);
+        let has_certain_members =
+            channel.ambiguous_accounts.is_empty() && self.accounts.values().all(is_certain);
+        (is_sole_member && has_certain_members).then_some(())?;
+        self.transfer(name, user)
     }
 
     /// Returns the lifetime of an existing channel, as `CHANNELINFO` reports it.
@@ -66,8 +156,7 @@ impl Model {
         match &self.channels[name] {
             channel if channel.is_declared => "declared",
             channel if channel.is_kept => "kept",
-            channel if channel.is_temporary() => "temporary",
-            _ => "registered",
+            _ => "temporary",
         }
     }
 

@@ -32,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::{
     admission::{Claims, Tokens},
+    kept_channels::Restorer,
     preferences::Preferences,
     push::Subscription,
     read::Message,
@@ -62,6 +63,8 @@ pub(crate) struct Model {
     pub(crate) presences: BTreeMap<PresenceId, Presence>,
     pub(crate) sessions: BTreeMap<Device, Session>,
     pub(crate) channels: BTreeMap<Name, Channel>,
+    /// The dropped channels that have ended. No run lasts as long as their grace period.
+    deleted_channels: Vec<(Name, Channel)>,
     /// The last nicks of guests who have left.
     departed: BTreeMap<User, Name>,
     messages: Vec<Message>,
@@ -205,7 +208,8 @@ impl Model {
             Step::TransferChannel { channel, account } => {
                 self.transfer(channel, self.account_named(account)?)?;
             }
-            Step::DropChannel(name) => self.unregister(name)?,
+            Step::DropChannel(name) => self.unregister(name, Restorer::ServerOperator)?,
+            Step::RestoreChannel(name) => self.restore(name, Restorer::ServerOperator)?,
             Step::PostByHook(name) => return self.post_by_hook(name),
             Step::ResumeWindowPasses => self.pass_resume_window(),
             Step::Restart | Step::FailOver => self.lose_connections(),
@@ -306,6 +310,7 @@ fn is_same_before_upgrade(step: Step) -> bool {
         Step::Administer(_)
         | Step::AdministerAndRestart(_)
         | Step::TransferChannel { .. }
+        | Step::RestoreChannel(_)
         | Step::PostByHook(_) => false,
         _ => true,
     }

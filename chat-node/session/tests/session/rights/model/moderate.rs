@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     Model, PresenceId, User,
     join::Invitation,
+    kept_channels::Restorer,
     preferences::insert_or_remove,
     read::{Message, Side},
     sources::Basis,
@@ -21,7 +22,18 @@ impl Model {
         moderation: Moderation,
     ) -> Option<()> {
         let (user, at) = (self.presences[&presence].user, self.next_number());
+        if matches!(moderation, Moderation::Register | Moderation::Keep | Moderation::Restore) {
+            // The model covers these commands only for ordinary users.
+            self.presences[&presence].operator_account.is_none().then_some(())?;
+        }
+        if moderation == Moderation::Restore {
+            return self.restore(name, Restorer::Founder(user));
+        }
         let channel = self.channels.get(name)?;
+        let is_orphaned = channel.is_kept && channel.founder().is_none();
+        if is_orphaned && matches!(moderation, Moderation::Register | Moderation::Keep) {
+            return self.take_over(presence, name);
+        }
         let mut rank = channel.rank_of(presence);
         if self.presences[&presence].operator_account.is_some() {
             // The model covers only some commands of server operators.
@@ -69,8 +81,9 @@ impl Model {
         let members = members.map(|(id, _)| self.presences[id].user);
         let accounts: BTreeSet<User> = members.filter(|member| self.accounts.contains_key(member)).collect();
         match moderation {
-            Moderation::Register => self.channel(name).access.extend([(user, Rank::Founder)]),
-            Moderation::Keep => {
+            Moderation::Restore => unreachable!("handled above"),
+            Moderation::Register | Moderation::Keep => {
+                self.channel(name).dropped = None;
                 self.channel(name).access.insert(user, Rank::Founder);
                 self.channel(name).is_kept = true;
             }

@@ -58,6 +58,9 @@ pub fn file_headers(input: &[u8]) {
     {
         assert!(value.bytes().all(|byte| matches!(byte, b' '..=b'~')), "{value:?}");
     }
+    if let Ok(value) = hyper::header::HeaderValue::from_bytes(input) {
+        crate::files::cookies::parse(&hyper::HeaderMap::from_iter([(hyper::header::COOKIE, value)]));
+    }
     if let RequestedRange::Partial(range) = range::parse(&header, 1_000) {
         assert!(range.start < range.end && range.end <= 1_000, "{range:?}");
     }

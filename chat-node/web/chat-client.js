@@ -552,6 +552,9 @@ export class ChatClient {
         this.#handleRegistered(event.nick);
         if (event.derivation) this.account.noteDerivedNick(event.derivation);
         return;
+      case 'resumeToken':
+        this.#environment.stateChanged();
+        return;
       case 'signInToken':
         this.#signInRevision += 1;
         this.#environment.stateChanged();

@@ -60,7 +60,7 @@ export class Connection {
    * clearTimeout, isHidden(), pageRoundTripMs, emit(event) }`.
    *
    * Events: `status`, `registered`, `resumed`, `replayed`, `caughtUp`, `tokenRejected`, `nickRejected`,
-   * `registrationRejected`, `signInToken`, `line`, `batch`, `gap`.
+   * `registrationRejected`, `resumeToken`, `signInToken`, `line`, `batch`, `gap`.
    *
    * Phases of `status`: `connecting`, `registering`, `resuming`, `online`, `moving` (the server
    * asked to reconnect), `waiting` (until `retryAt`), `stopped` (with the server's close `code`).
@@ -240,6 +240,7 @@ export class Connection {
       const { currentToken } = link.handshake;
       this.#store.storeToken(params[1] ?? '', currentToken);
       link.tokenUnconfirmed = currentToken !== '';
+      this.#environment.emit({ type: 'resumeToken' });
     } else if (command === 'RESUME' && params[0] === 'GAP') {
       const [, target = '', oldest = ''] = params;
       if (!target.startsWith('#')) this.#store.rewindPosition(oldest);

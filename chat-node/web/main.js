@@ -15,7 +15,9 @@ import { attemptTimeoutMs } from './liveness/latency.js';
 import { openEarly } from './early-socket.js';
 import { EntryDialogs } from './channels/entry-dialogs.js';
 import { NO_PASSWORDS, PAGE_REFUSED, PASSWORD_IN_CHANNELS } from './error-texts.js';
+import { FileNavigation } from './attachments/file-navigation.js';
 import { fold } from './irc.js';
+import { noteSession } from './attachments/file-session.js';
 import { InviteDialog } from './people/invite-dialog.js';
 import { isCertainlyPublic } from './channels/known-access.js';
 import { Keyboard } from './keyboard.js';
@@ -155,6 +157,7 @@ const picker = new PersonPicker();
 const switcher = new Switcher(chat, () => drawers.close());
 const search = new SearchDialog(chat);
 const links = new LinkNavigation(chat, findStorage('sessionStorage'), reportVisibility);
+const fileLinks = new FileNavigation(chat.session, findStorage('sessionStorage'));
 const transcript = new TranscriptDialog(chat);
 const entry = new EntryDialogs(chat);
 const account = new AccountDialog(chat, (nick, password) => {
@@ -205,9 +208,10 @@ function scheduleRender() {
     notifications.render(chat.state);
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
+    noteSession(state, chat.resumeToken);
     nickColours.selectConversation(state.active);
     for (const part of [view, people, channelView, privacyBanner, browse, composer, archiveView, log, logPointers, tools, menu]) part.render(state);
-    for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
+    for (const part of [dialogs, settings, levels, search, account, transcript, links, fileLinks]) part.render(state);
     renderPausedUntil = performance.now() + (performance.now() - startedAt) * RENDER_PAUSE_FACTOR;
   };
   const onFrame = () => (renderScheduled && performance.now() < renderPausedUntil ? requestAnimationFrame(onFrame) : render());
@@ -287,6 +291,7 @@ function prepareLogin({ channels, identityProvider, accountRequired, registratio
     byId('nick-hint').textContent = 'The name of your account';
     byId('password-hint').textContent = 'If you have forgotten it, ask an administrator for a new one.';
   }
+  if (fileLinks.isPending) byId('door-lead').textContent = 'Sign in to open the file.';
   if (identityProvider) {
     byId('password-hint').textContent = `Only if you have a password for this chat. Do not enter your password for ${identityProvider}.`;
   }

@@ -1171,6 +1171,11 @@ spec:
                     description: Maximum total size of the room's files.
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
                     type: string
+                  publicLinks:
+                    description: |-
+                      Whether anyone who has a file's URL can read the file without signing in. By default, only its uploader and
+                      the readers of the uploader's message can. Chat nodes before 0.8.0 reject the value true.
+                    type: boolean
                   publicUrl:
                     description: >-
                       URL at which users reach the web client, such as `https://chat.example.org`.
@@ -3293,7 +3298,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r51bb14bb:
+                  r45295086:
                     default: true
                     description: Always true.
                     type: boolean

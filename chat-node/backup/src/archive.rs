@@ -6,7 +6,8 @@
 //! - one `N/chunk-FIRST-LAST-CRC` for each chunk of the shard's segments, followed by `N/catalog`;
 //! - `N/history-K` files below feature level 5.
 //!
-//! An incomplete backup ends with `gaps.json`, because its gaps are known only after all history was read.
+//! In an incomplete backup, `gaps.json` follows, because its gaps are known only after all history was read. Any
+//! [uploaded files](crate::uploads) come last.
 
 use std::{
     collections::BTreeSet,
@@ -25,7 +26,11 @@ use chat_state::{
 use flate2::bufread::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 
-use crate::{gap::Gap, storage::StorageError};
+use crate::{
+    gap::Gap,
+    storage::StorageError,
+    uploads::{self, UploadSink, UploadTotals, Uploads},
+};
 
 const FORMAT: u32 = 2;
 /// Backup format version for a room that does not store its history in segments yet. Writing this older
@@ -60,6 +65,9 @@ pub struct Manifest {
     /// The history that the backup omits. [`read`] fills this field from `gaps.json`.
     #[serde(skip)]
     pub gaps: Vec<Gap>,
+    /// `None` if the room has no file storage, and before release 0.8.0.
+    #[serde(rename = "files", default, skip_serializing_if = "Option::is_none")]
+    pub uploads: Option<Uploads>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -122,11 +130,13 @@ impl From<io::Error> for ReadError {
 /// clients.
 ///
 /// Damaged history that no node can provide is an error, unless the manifest marks the backup as incomplete.
+/// `export_uploads` is called only if the manifest says that the backup includes the uploaded files.
 pub fn write(
     out: impl Write,
     manifest: &Manifest,
     room: &RoomSnapshot,
     history: (&SegmentStore, SegmentOptions),
+    export_uploads: impl FnOnce(UploadSink<'_>) -> io::Result<UploadTotals>,
 ) -> io::Result<()> {
     let mut archive = tar::Builder::new(out);
     let has_segments = room.channels.iter().any(|shard| shard.retention().is_some());
@@ -166,10 +176,13 @@ pub fn write(
     if manifest.is_incomplete {
         add(&mut archive, GAPS, &serde_json::to_vec_pretty(&gaps)?)?;
     }
+    if manifest.uploads.as_ref().is_some_and(|uploads| uploads.is_included) {
+        uploads::write(&mut archive, export_uploads)?;
+    }
     archive.into_inner()?.flush()
 }
 
-fn add(archive: &mut tar::Builder<impl Write>, path: &str, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn add(archive: &mut tar::Builder<impl Write>, path: &str, bytes: &[u8]) -> io::Result<()> {
     add_streamed(archive, path, bytes.len(), |out| out.write_all(bytes))
 }
 
@@ -203,11 +216,21 @@ pub fn read(
     on_shard: impl FnMut(Shard),
     on_chunk: impl FnMut(ShardId, NewChunk) -> io::Result<()>,
 ) -> Result<Manifest, ReadError> {
+    read_with_uploads(input, on_shard, on_chunk, &mut |_| Ok(()))
+}
+
+/// Like [`read`], but also passes the uploaded files to `on_upload`.
+pub fn read_with_uploads(
+    input: impl Read,
+    on_shard: impl FnMut(Shard),
+    on_chunk: impl FnMut(ShardId, NewChunk) -> io::Result<()>,
+    on_upload: UploadSink<'_>,
+) -> Result<Manifest, ReadError> {
     let mut input = BufReader::new(input);
     if input.fill_buf()?.first() == GZIP_MAGIC.first() {
-        read_tar(MultiGzDecoder::new(input), on_shard, on_chunk)
+        read_tar(MultiGzDecoder::new(input), on_shard, on_chunk, on_upload)
     } else {
-        read_tar(input, on_shard, on_chunk)
+        read_tar(input, on_shard, on_chunk, on_upload)
     }
 }
 
@@ -220,6 +243,7 @@ fn read_tar(
     input: impl Read,
     mut on_shard: impl FnMut(Shard),
     mut on_chunk: impl FnMut(ShardId, NewChunk) -> io::Result<()>,
+    on_upload: UploadSink<'_>,
 ) -> Result<Manifest, ReadError> {
     let mut archive = tar::Archive::new(input);
     let mut files = archive.entries()?;
@@ -276,6 +300,9 @@ fn read_tar(
         let file = file.ok_or_else(|| ReadError::Damaged(format!("{GAPS} is missing")))?;
         manifest.gaps =
             serde_json::from_reader(file).map_err(|error| ReadError::Damaged(format!("{GAPS}: {error}")))?;
+    }
+    if let Some(included) = manifest.uploads.as_mut().filter(|uploads| uploads.is_included) {
+        included.totals = uploads::read(&mut files, on_upload)?;
     }
     // Read to the end, so that the gzip checksum in the trailer is verified.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
@@ -340,6 +367,7 @@ mod tests {
             version: "1.2.3".into(),
             is_incomplete: false,
             gaps: Vec::new(),
+            uploads: None,
         }
     }
 
@@ -354,7 +382,10 @@ mod tests {
             2,
             MemoryLimits { cache_bytes: 0, recent_bytes: 0 },
         );
-        write(&mut bytes, &manifest(), &room, (&store, SegmentOptions::default())).unwrap();
+        write(&mut bytes, &manifest(), &room, (&store, SegmentOptions::default()), |_| {
+            Ok(UploadTotals::default())
+        })
+        .unwrap();
         bytes
     }
 

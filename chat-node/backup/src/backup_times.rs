@@ -2,7 +2,10 @@
 
 use jiff::Timestamp;
 
-use crate::inventory::{Inventory, StoredBackup};
+use crate::{
+    inventory::{Inventory, StoredBackup},
+    name::BackupName,
+};
 
 impl Inventory {
     /// Sets the [time](StoredBackup::taken_at) of each backup, so that the times follow the order of the log.
@@ -12,6 +15,13 @@ impl Inventory {
         for (backup, time) in self.backups.iter_mut().zip(times) {
             backup.taken_at = time;
         }
+    }
+
+    /// Returns the time of the oldest backup that has the same data ID as `own`, under any label or file name. The log
+    /// archive cannot restore an earlier time.
+    pub fn oldest_backup_time(&self, own: &BackupName) -> Option<Timestamp> {
+        let same_data = self.backups.iter().filter(|backup| backup.name.data_id() == own.data_id());
+        same_data.map(|backup| backup.taken_at).min()
     }
 
     /// Returns an earlier time for `backup` if a file with an earlier date is further along the same log.

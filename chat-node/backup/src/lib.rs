@@ -33,3 +33,4 @@ pub mod retention;
 pub mod storage;
 #[cfg(feature = "test-server")]
 pub mod test_server;
+pub mod uploads;

@@ -21,6 +21,8 @@ pub const INCOMPLETE_QUERY: &str = "incomplete";
 ///
 /// The header is omitted if the room has no such ID.
 pub const DATA_ID_HEADER: &str = "chatroom-data-id";
+/// Admin API path that receives a [`BackupLocation`] as JSON (PUT). It is served on the same ports as [`BACKUP_PATH`].
+pub const BACKUP_LOCATION_PATH: &str = "/v1/backup-location";
 /// Admin API path prefix for uploading the message history that `restore --without-history` skipped.
 ///
 /// It is served on the same ports as [`BACKUP_PATH`]. Requests carry the backup's [`DATA_ID_HEADER`].
@@ -67,6 +69,16 @@ pub const OWN_BACKUPS_VARIABLE: &str = "CHAT_RESTORE_OWN_BACKUPS";
 /// Prefix of the AWS variables for [`OWN_BACKUPS_VARIABLE`], as in `OWN_AWS_REGION`. If no variable has this prefix,
 /// the ordinary AWS variables apply to both directories.
 pub const OWN_S3_VARIABLE_PREFIX: &str = "OWN_";
+
+/// How far back a directory has backups of a room. The room retains the uploaded files that they may link to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupLocation {
+    /// The path or URL of the directory.
+    pub location: String,
+    /// When the oldest backup was taken, in Unix milliseconds. `None` if the directory cannot be listed.
+    pub oldest_ms: Option<u64>,
+}
 
 /// The result of a successful `backup` or `restore` command, written as JSON to the file given by `--report`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

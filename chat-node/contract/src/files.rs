@@ -33,6 +33,11 @@ pub struct Files {
     /// S3 bucket that stores the files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<FileBucket>,
+    /// Whether anyone who has a file's URL can read the file without signing in. If false, only its uploader and the
+    /// readers of the uploader's message can.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub public_links: bool,
     /// Maximum size of one file, from 1Mi to 1Gi.
     #[serde(default = "default_max_file_size")]
     pub max_file_size: String,
@@ -42,8 +47,8 @@ pub struct Files {
     /// Maximum total size of the room's files.
     #[serde(default = "default_max_total_size")]
     pub max_total_size: String,
-    /// Interval between cleanups. A cleanup deletes a file if no message from its uploader links to it. A new file is
-    /// retained for at least this long, so that its uploader has time to share it.
+    /// Interval between cleanups. A cleanup deletes a file if no message from its uploader links to it, and no backup can.
+    /// A new file is retained for at least this long, so that its uploader has time to share it.
     #[serde(default = "default_cleanup_interval")]
     pub cleanup_interval: Span,
     /// Whether cleanups are suspended, so that no file is deleted. The operator sets it while the room has lost
@@ -172,6 +177,9 @@ pub struct FilesStatus {
     /// Why the latest cleanup failed. Only the node that runs the cleanups reports it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cleanup_problem: Option<String>,
+    /// Says which backups keep unused files from being deleted, if any. Only the node that runs the cleanups reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retained_for_backups: Option<String>,
     /// Number of files in the room.
     pub count: u64,
     /// Total size of the room's files, as counted against `maxTotalSize`.

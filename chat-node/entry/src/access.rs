@@ -73,6 +73,8 @@ pub struct AccessPolicy {
     pub channel_modes: BTreeMap<String, DeclaredModes>,
     /// The case-folded name of the channel to which each webhook may post, keyed by the webhook's name.
     pub hook_channels: BTreeMap<String, String>,
+    /// Whether anyone who has the URL of an uploaded file may read the file.
+    pub has_public_file_links: bool,
 }
 
 /// The modes that the configuration enforces on a channel.

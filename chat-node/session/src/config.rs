@@ -130,5 +130,6 @@ fn access_policy(config: &NodeConfig) -> AccessPolicy {
         hook_channels: (config.hooks.iter())
             .map(|hook| (hook.name.clone(), Folded::new(&hook.channel).as_str().to_owned()))
             .collect(),
+        has_public_file_links: config.files.as_ref().is_some_and(|files| files.public_links),
     }
 }

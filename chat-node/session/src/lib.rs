@@ -90,14 +90,16 @@ pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use relocation::ShedClients;
 pub use room::{
     backpressure::MemoryPressure,
+    file_readers::{FileReader, MessageLocation},
     managed_entries::{ManagedEntries, ManagedEntry},
 };
 pub use sign_in::{
-    http::{HttpAuthError, HttpCredentials},
+    http::{FileOperation, HttpAuthError, HttpCredentials},
     password_hashing::{HashedPassword, PasswordJob, derive_password_keys, derive_salt},
     pending_accounts::PENDING_ACCOUNT_TIMEOUT_MS,
     token_job::{ProviderUser, TokenJob, VerifiedToken},
 };
 pub use sign_in_rules::{UserAttribute, compile_sign_in_rules};
+pub use token::hash as hash_token;
 pub use types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, StrictTransport};
 pub use worker::{StopReason, Worker};

@@ -38,7 +38,7 @@ impl Token {
 }
 
 /// Returns the SHA-256 hash of a token as sent by a client.
-pub(crate) fn hash(token: &str) -> TokenHash {
+pub fn hash(token: &str) -> TokenHash {
     TokenHash(Sha256::digest(token.as_bytes()).into())
 }
 

@@ -22,7 +22,7 @@ use std::{
 
 use bytes::Bytes;
 use contract::{
-    backup::{BACKUP_PATH, HISTORY_PATH_PREFIX},
+    backup::{BACKUP_LOCATION_PATH, BACKUP_PATH, HISTORY_PATH_PREFIX},
     process::ALLOW_CRASH_VARIABLE,
     status::{
         CRASH_PATH, HIBERNATE_PATH, LIVEZ_PATH, METRICS_PATH, MOVE_CLIENTS_PATH, READYZ_PATH, STATUS_PATH,
@@ -42,6 +42,7 @@ use crate::{
     admin::shared_state::SharedState,
     backup,
     certificates::Certificate,
+    files,
     listeners::{
         AdminListeners,
         http::{self, Body},
@@ -190,6 +191,9 @@ async fn handle_request(
     if path == BACKUP_PATH {
         return backup::route::handle_request(request.method(), request.uri().query(), routes, shared_state)
             .await;
+    }
+    if path == BACKUP_LOCATION_PATH {
+        return Box::pin(files::retention::handle_report(request, routes, shared_state)).await;
     }
     if path.starts_with(HISTORY_PATH_PREFIX) {
         return backup::history_route::handle_request(request, routes, shared_state).await;

@@ -4,6 +4,7 @@
 use std::{
     cell::RefCell,
     collections::BTreeMap,
+    fs,
     io::{self, Read, Write},
     num::NonZeroUsize,
     path::PathBuf,
@@ -21,10 +22,14 @@ use chat_backup::{
     name::{BackupName, Label},
     retention::Retention,
     storage::{self, BackupStorage, StorageError},
+    uploads::Uploads,
 };
 use chat_state::ids::{Lineage, Position};
 use clap::Args;
-use contract::{backup::Report, duration::Span};
+use contract::{
+    backup::{BackupLocation, Report},
+    duration::Span,
+};
 use jiff::Timestamp;
 use reqwest::blocking::Response;
 
@@ -36,6 +41,8 @@ use super::{
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// How long to retry the report of a stored backup to the room.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often one attempt tries a complete backup and then an incomplete one. A second round is needed if the
 /// history is repaired between the two downloads.
 const MAX_DOWNLOAD_ROUNDS: usize = 2;
@@ -128,7 +135,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
         inventory.borrow_mut().delete_expired(&*folder, retention, newest)
     };
 
-    let StoredBackup { name, bytes, gaps, lineage_ends, .. } = retry(wait.as_duration(), || {
+    let StoredBackup { name, bytes, gaps, lineage_ends, uploads, .. } = retry(wait.as_duration(), || {
         // Also delete before storing, so that a lower retention frees space on a full volume. Errors are
         // reported by the second call below.
         let before_storing =
@@ -142,6 +149,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     };
     // Ignore listing errors, because write-only credentials are enough to store a backup.
     let inventory = reload().map(|()| inventory.take()).unwrap_or_default();
+    let not_reported =
+        uploads.as_ref().and_then(|_| report_location(&nodes, &*folder, &inventory, &name).err());
     let competing = Histories::new(&inventory).competing_with_backup(&name.to_string());
     let listing = &inventory.listing;
     let others = listing.newest_of_other_rooms(&name);
@@ -149,6 +158,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
 
     let mut text = format!("stored {} ({bytes} bytes)", folder.location(&name.to_string()));
     text.extend(gaps.as_deref().map(|gaps| format!("\n{}", format_gaps(gaps))));
+    text.extend(uploads.map(|uploads| format!("\n{}", uploads.describe())));
+    text.extend(not_reported.map(|error| format!("\nwarning: {error}")));
     text.extend(last_complete.iter().map(|backup| format!("\nthe last complete backup is {backup}")));
     text.extend(not_deleted.iter().map(|reason| format!("\nexpired backups are still there: {reason}")));
     text.extend(others.iter().map(format_other_backup));
@@ -165,6 +176,30 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     };
     write_report(report.as_deref(), &stored)?;
     Ok(text)
+}
+
+/// Tells the room how far back `folder` has backups, so that it retains the uploaded files that they link to.
+///
+/// `newest` is the backup that was just stored. `inventory` is empty if the directory cannot be listed.
+pub(crate) fn report_location(
+    nodes: &NodeClient,
+    folder: &dyn BackupStorage,
+    inventory: &Inventory,
+    newest: &BackupName,
+) -> Result<(), BackupError> {
+    let location = folder.location("");
+    // Each spelling of a path would count as another directory. A URL has no canonical path.
+    let location = fs::canonicalize(&location).map_or(location, |path| path.display().to_string());
+    let oldest_ms =
+        inventory.oldest_backup_time(newest).and_then(|time| u64::try_from(time.as_millisecond()).ok());
+    let report = BackupLocation { location, oldest_ms };
+    retry(REPORT_TIMEOUT, || nodes.report_location(&report)).map_err(|error| {
+        BackupError(format!(
+            "if this is the first backup in {}, the room may delete uploaded files that it links to, until the next \
+             backup: {error}",
+            report.location
+        ))
+    })
 }
 
 /// Makes one attempt to download and store a backup. Calls `before_storing` once the backup's name is known.
@@ -229,6 +264,8 @@ pub(crate) struct StoredBackup {
     pub(crate) cut: Cut,
     /// The time of the newest log entry that the backup includes, in Unix milliseconds.
     pub(crate) newest_entry_ms: u64,
+    /// `None` if the room has no file storage.
+    pub(crate) uploads: Option<Uploads>,
     /// See [`NewestBackup::lineage_ends`].
     lineage_ends: Vec<BTreeMap<Lineage, Position>>,
     bytes: u64,
@@ -283,7 +320,15 @@ fn verify_and_store(
         return Ok(None);
     }
     let bytes = tee.out.finish().map_err(StorageError::from)?.finish()?;
-    Ok(Some(StoredBackup { name, cut, newest_entry_ms, lineage_ends, bytes, gaps }))
+    Ok(Some(StoredBackup {
+        name,
+        cut,
+        newest_entry_ms,
+        uploads: manifest.uploads,
+        lineage_ends,
+        bytes,
+        gaps,
+    }))
 }
 
 /// A reader that copies everything it reads from `input` to `out`.

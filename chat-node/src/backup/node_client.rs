@@ -11,7 +11,7 @@ use std::{
 use chat_backup::header::{self, FileHeader};
 use chat_trust::Trust;
 use contract::{
-    backup::{BACKUP_PATH, DATA_ID_HEADER, INCOMPLETE_QUERY},
+    backup::{BACKUP_LOCATION_PATH, BACKUP_PATH, BackupLocation, DATA_ID_HEADER, INCOMPLETE_QUERY},
     error_chain::root_cause,
 };
 use reqwest::{
@@ -68,6 +68,15 @@ impl NodeClient {
     /// Requests a backup that omits damaged history from the node at `address`.
     pub(super) fn request_incomplete_backup(&self, address: SocketAddr) -> Result<Response, AttemptError> {
         self.send(address, |client, origin| client.get(format!("{origin}{BACKUP_PATH}?{INCOMPLETE_QUERY}")))
+    }
+
+    /// Tells the room how far back a directory has backups.
+    pub(super) fn report_location(&self, report: &BackupLocation) -> Result<(), AttemptError> {
+        let body = serde_json::to_vec(report).expect("a report is plain data");
+        let sent = self.try_each_node("could record the backup", |client, origin| {
+            client.put(format!("{origin}{BACKUP_LOCATION_PATH}")).body(body.clone())
+        });
+        sent.map(drop)
     }
 
     /// Sends a request to each node in turn until one succeeds, and returns that node's address and response.

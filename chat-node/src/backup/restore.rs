@@ -36,7 +36,10 @@ use super::{
     verified_backup::{ReadOptions, Totals, VerifiedBackup},
     write_report,
 };
-use crate::startup::open_log;
+use crate::{
+    files::backup::{self as file_backup, FileImport},
+    startup::open_log,
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -134,6 +137,11 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
                     "\nonce all nodes are ready, run: chat-node restore-history --from {location} HOST:PORT..."
                 );
             }
+            text += &describe_uploads(&backup);
+            if backup.has_uploads() && !file_backup::is_copied(config) {
+                text += "\nwarning: only a restore into a local log writes uploaded files. Extract the directory `files` \
+                         from the backup with tar, and copy its contents to the room's file storage";
+            }
             text += &describe_missing_data(&backup);
             let VerifiedBackup { source: PlannedRestore { plan, .. }, left_behind, .. } = *backup;
             let time = plan.reaches.map(format_time);
@@ -174,15 +182,16 @@ fn dry_run(arguments: &Arguments) -> Result<String, BackupError> {
         progress: &Progress::on_standard_error(),
     };
     let backup = VerifiedBackup::read(source, &options, &Snapshots::default())?;
-    let Totals { accounts, channels, messages } = backup.totals;
+    let Totals { accounts, channels, messages, files: _ } = backup.totals;
     let time = backup.source.plan.reaches.map(format_time);
     let text = format!(
         "verified {}, a backup of the room {:?}, which has {} shards. Nothing was restored\n\
-         time reached: {}\naccounts: {accounts}\nchannels: {channels}\nmessages: {messages}{}",
+         time reached: {}\naccounts: {accounts}\nchannels: {channels}\nmessages: {messages}{}{}",
         backup.source.location(),
         backup.manifest.room,
         backup.manifest.shards,
         time.as_deref().unwrap_or("unknown"),
+        describe_uploads(&backup),
         describe_missing_data(&backup)
     );
     let warnings = backup.source.plan.gap_and_warnings().chain(describe_damage(&backup)).collect();
@@ -191,6 +200,23 @@ fn dry_run(arguments: &Arguments) -> Result<String, BackupError> {
         Report::Verified { name: plan.file, time, accounts, channels, messages, left_behind, warnings };
     write_report(arguments.report.as_deref(), &report)?;
     Ok(text)
+}
+
+/// Says which uploaded files the backup has, in lines that are each preceded by a line break.
+fn describe_uploads(backup: &VerifiedBackup) -> String {
+    match &backup.manifest.uploads {
+        Some(uploads) if uploads.is_included && backup.source.needs_replay() => format!(
+            "\n{}\nthe log archive does not contain the files that were uploaded after the backup, which are in {}",
+            uploads.describe(),
+            uploads.location
+        ),
+        Some(uploads) => format!("\n{}", uploads.describe()),
+        None if backup.totals.files > 0 => {
+            "\nthe backup does not contain the uploaded files, which are in the original room's file storage"
+                .to_owned()
+        }
+        None => String::new(),
+    }
 }
 
 /// Returns a line for each kind of data that the restored room lacks, each preceded by a line break.
@@ -292,9 +318,11 @@ impl Restore<'_> {
             let Some(backup) = self.read(content, &Snapshots::default())? else {
                 return Ok(Outcome::NoBackup);
             };
-            backup.write(self.arguments.private_key_file.as_deref(), {
-                let (disk, identity) = (&disk, open_log::new_identity(self.config, self.shards));
-                move |restored| restore::restore_to_disk(disk, &identity, restored)
+            self.write_with_uploads(&backup, || {
+                backup.write(self.arguments.private_key_file.as_deref(), {
+                    let (disk, identity) = (&disk, open_log::new_identity(self.config, self.shards));
+                    move |restored| restore::restore_to_disk(disk, &identity, restored)
+                })
             })?;
             Ok(Outcome::Restored(backup.into()))
         };
@@ -303,6 +331,20 @@ impl Restore<'_> {
             StorageContent::UnusedBackup => read_and_write(),
             StorageContent::Nothing => restore::mark_empty_disk_during(&*disk, read_and_write),
         }
+    }
+
+    /// Writes the backup's uploaded files and then the log, so that no node can start without the files.
+    fn write_with_uploads(
+        &self,
+        backup: &VerifiedBackup,
+        write_log: impl FnOnce() -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        if !backup.has_uploads() || !file_backup::is_copied(self.config) {
+            return write_log();
+        }
+        let mut import = FileImport::open(self.config).map_err(BackupError)?;
+        let written = backup.write_uploads(self.arguments.private_key_file.as_deref(), &mut import);
+        written.and_then(|()| write_log()).inspect_err(|_| import.undo())
     }
 
     fn write_to_store<S: RestoreTarget, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(

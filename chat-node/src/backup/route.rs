@@ -38,6 +38,7 @@ use crate::{
         Routes,
         shared_state::{Phase, SharedState},
     },
+    files::backup::{self as file_backup, FileExport},
     listeners::http::{self, Body},
 };
 
@@ -90,7 +91,9 @@ pub(crate) async fn handle_request(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         is_incomplete: query == Some(INCOMPLETE_QUERY),
         gaps: Vec::new(),
+        uploads: file_backup::manifest_entry(&config),
     };
+    let file_export = FileExport::new(shared_state, &config, room.directory.files());
     let data_id = room.directory.data_id().and_then(|id| HeaderValue::try_from(id.to_string()).ok());
     let is_archived = shared_state.archive_feed.archiver_status().is_some();
     let file_header = HeaderValue::from_bytes(&FileHeader::of_snapshot(&room, is_archived).encode());
@@ -99,8 +102,9 @@ pub(crate) async fn handle_request(
         BufWriter::with_capacity(MAX_FRAME_BYTES, BodyWriter { sender, runtime: Handle::current() });
     let segments = std::sync::Arc::clone(&shared_state.segments);
     let encoding = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
-        match archive::write(&mut out, &manifest, &room, (&segments, chat_history::SegmentOptions::default()))
-        {
+        let history = (&*segments, chat_history::SegmentOptions::default());
+        let files = room.directory.files();
+        match archive::write(&mut out, &manifest, &room, history, |sink| file_export.run(files, sink)) {
             Ok(()) if manifest.is_incomplete => tracing::warn!("sent a backup without the damaged history"),
             Ok(()) => tracing::info!("sent a backup"),
             Err(error) => tracing::warn!(%error, "failed to send a complete backup"),

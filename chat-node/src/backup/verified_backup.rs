@@ -11,6 +11,7 @@ use chat_backup::{
     encryption,
     provenance::Provenance,
     restore::{Plan, PlannedRestore},
+    uploads::UploadObject,
 };
 use chat_features::{Feature, FeatureLevel};
 use chat_history::{Cutoff, PendingSnapshot};
@@ -33,6 +34,7 @@ use super::{
     progress::Progress,
     replay::{ReplayedChunks, replay_archive},
 };
+use crate::files::backup::FileImport;
 
 /// How a backup is read, and what the new room requires of it.
 pub(super) struct ReadOptions<'a> {
@@ -51,6 +53,8 @@ pub(super) struct Totals {
     pub(super) accounts: u64,
     pub(super) channels: u64,
     pub(super) messages: u64,
+    /// Number of uploaded files that the room lists, whether or not the backup has their content.
+    pub(super) files: u64,
 }
 
 /// A backup that has been read, verified and replayed, and is ready to be restored.
@@ -151,6 +155,31 @@ impl VerifiedBackup {
         })
     }
 
+    /// Returns whether the backup has the content of any uploaded file.
+    pub(super) fn has_uploads(&self) -> bool {
+        self.manifest.uploads.as_ref().is_some_and(|uploads| uploads.totals.count > 0)
+    }
+
+    /// Passes the uploaded files to `import`, from another read of the backup.
+    pub(super) fn write_uploads(
+        &self,
+        key_file: Option<&Path>,
+        import: &mut FileImport,
+    ) -> Result<(), BackupError> {
+        let mut write_error = None;
+        let mut write = |object: UploadObject| {
+            import.write(object).map_err(|error| {
+                write_error = Some(error);
+                io::Error::from(io::ErrorKind::Other)
+            })
+        };
+        let read = encryption::decrypt(self.source.open_backup()?, key_file)
+            .and_then(|input| archive::read_with_uploads(input, drop, |_, _| Ok(()), &mut write));
+        read.map(drop).map_err(|error| {
+            BackupError(write_error.unwrap_or_else(|| format!("{} {error}", self.source.location())))
+        })
+    }
+
     /// Passes the history chunks of the backup and of the replay to `send`, grouped by shard.
     fn read_chunks(
         &self,
@@ -247,6 +276,7 @@ impl<'a> NewLog<'a> {
                 }
                 self.feature_level = directory.level();
                 self.data_id = directory.data_id();
+                self.totals.files = directory.files().totals().count();
                 self.totals.accounts = directory.accounts().count() as u64;
                 self.shard_changes.push(directory.version_vector());
                 let lineage = self.next_lineage(ShardId::DIRECTORY, directory.lineage());

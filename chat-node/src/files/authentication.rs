@@ -1,10 +1,12 @@
-//! Authenticates an upload request by its `Authorization` header.
+//! Finds the account of a request by its `Authorization` header.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use chat_protocol::name::{format_host, network_of};
-use chat_session::{HttpAuthError, HttpCredentials, JobOwner, Now, PENDING_ACCOUNT_TIMEOUT_MS, Worker};
+use chat_session::{
+    FileOperation, HttpAuthError, HttpCredentials, JobOwner, Now, PENDING_ACCOUNT_TIMEOUT_MS, Worker,
+};
 use chat_state::ids::AccountNumber;
 use hyper::{HeaderMap, header::AUTHORIZATION};
 use tokio::time::{Instant, sleep};
@@ -17,6 +19,8 @@ use crate::{
     worker::{password_hasher::PasswordHasher, pool::WorkerPool},
 };
 
+/// The authentication scheme whose value is a resume token, in lowercase.
+const SESSION_SCHEME: &str = "chatroom-session";
 /// Interval at which a request checks whether its managed account has been synchronised.
 const PENDING_ACCOUNT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -29,24 +33,25 @@ pub(crate) struct Authenticator {
 impl Authenticator {
     pub(super) async fn authenticate(
         &self,
+        operation: FileOperation,
         headers: &HeaderMap,
         address: IpAddr,
         workers: &WorkerPool,
     ) -> Result<AccountNumber, RequestError> {
-        let header = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let (scheme, value) = header.and_then(|header| header.split_once(' ')).ok_or_else(no_credentials)?;
-        let value = value.trim().to_owned();
+        let no_credentials = || missing_credentials_error(operation);
+        let (scheme, value) = parse_authorization(headers).ok_or_else(no_credentials)?;
+        let value = value.to_owned();
         // If the client disconnects, this future and `liveness` are dropped, which cancels a queued job.
         let liveness = Arc::new(());
         let limited_address = Some(network_of(address)).filter(|network| !network.is_loopback());
         let owner = JobOwner { address: limited_address, connection: Arc::downgrade(&liveness) };
 
-        let credentials = match scheme.to_ascii_lowercase().as_str() {
+        let credentials = match scheme.as_str() {
             "basic" => {
                 let (account, password) = parse_basic(&value).ok_or_else(no_credentials)?;
                 let name = account.clone();
                 let parameters = call_when_account_is_synced(workers, move |worker, now| {
-                    worker.http_password_parameters(&format_host(address), &name, now)
+                    worker.http_password_parameters(operation, &format_host(address), &name, now)
                 });
                 let (salt, iterations) = parameters.await?;
                 let keys = self.password_hasher.derive_keys(owner, password, salt, iterations).await;
@@ -58,22 +63,22 @@ impl Authenticator {
                 let user =
                     self.token_verifier.authenticate(owner, rules, value).await.ok_or_else(no_credentials)?;
                 if user.is_err() {
-                    audit::record_failed_sign_in(address, "upload", "invalid-token");
+                    audit::record_failed_sign_in(address, operation.name(), "invalid-token");
                 }
                 HttpCredentials::ProviderUser(user.map_err(RequestError::Unauthorized)?)
             }
-            "chatroom-session" => HttpCredentials::ResumeToken(value),
+            SESSION_SCHEME => HttpCredentials::ResumeToken(value),
             _ => return Err(no_credentials()),
         };
         call_when_account_is_synced(workers, move |worker, now| {
-            worker.authenticate_http(&format_host(address), &credentials, now)
+            worker.authenticate_http(operation, &format_host(address), &credentials, now)
         })
         .await
     }
 }
 
 /// Runs `check` on a worker, and repeats it while it reports that the account is not synchronised yet.
-async fn call_when_account_is_synced<T: Send + 'static>(
+pub(super) async fn call_when_account_is_synced<T: Send + 'static>(
     workers: &WorkerPool,
     check: impl Fn(&mut Worker, Now) -> Result<T, HttpAuthError> + Send + Sync + 'static,
 ) -> Result<T, RequestError> {
@@ -90,11 +95,25 @@ async fn call_when_account_is_synced<T: Send + 'static>(
     }
 }
 
-fn no_credentials() -> RequestError {
-    RequestError::Unauthorized(
-        "Only accounts can upload files: send your account's name and password with Basic authentication"
-            .to_owned(),
-    )
+/// Returns the resume token in the `Authorization` header, if it has one.
+pub(super) fn resume_token(headers: &HeaderMap) -> Option<&str> {
+    parse_authorization(headers).filter(|(scheme, _)| scheme == SESSION_SCHEME).map(|(_, token)| token)
+}
+
+/// Returns the scheme of the `Authorization` header in lowercase, and its value.
+fn parse_authorization(headers: &HeaderMap) -> Option<(String, &str)> {
+    let (scheme, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    Some((scheme.to_ascii_lowercase(), value.trim()))
+}
+
+pub(super) fn missing_credentials_error(operation: FileOperation) -> RequestError {
+    let problem = match operation {
+        FileOperation::Upload => "Only accounts can upload files:",
+        FileOperation::Download => "The files of this room are private: open the link in a browser, or",
+    };
+    RequestError::Unauthorized(format!(
+        "{problem} send your account's name and password with Basic authentication"
+    ))
 }
 
 /// Decodes the account name and password of Basic authentication (RFC 7617).

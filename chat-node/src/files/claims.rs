@@ -132,7 +132,7 @@ fn own_id(shared_state: &SharedState, config: &Files) -> FileOwner {
 }
 
 /// Returns the file's entry in the file list, or `None` if the file is deleted or marked as deleted.
-async fn look_up(shared_state: &SharedState, file: FileId) -> Result<Option<ListedFile>, String> {
+pub(super) async fn look_up(shared_state: &SharedState, file: FileId) -> Result<Option<ListedFile>, String> {
     let listed = shared_state.worker_pool.call(move |worker, _| {
         let list = worker.directory().files();
         list.get(file).copied().filter(|_| list.uploader_of_deleted(file).is_none())

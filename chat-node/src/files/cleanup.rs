@@ -6,7 +6,7 @@
 //!
 //! A message that is sent during the scan claims its files first, which protects them. See
 //! `chat-node/session/src/commands/file_links.rs`. A file is also retained if the log has lost its latest claim. See
-//! `claims.rs`.
+//! `claims.rs`. An unused file is deleted only once no backup can link to it. See `retention.rs`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,12 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::claims::{LostClaims, find_lost_claim};
+use super::{
+    claims::{LostClaims, find_lost_claim},
+    links::{ALL_TIMES_MS, author_and_text},
+    retention::{UnusedPeriods, find_oldest_backup},
+    storage::Storage,
+};
 use crate::{admin::shared_state::SharedState, backup::route::wait_until_caught_up};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -50,6 +55,8 @@ pub(crate) async fn run(shared_state: Arc<SharedState>) {
     let mut last_attempt_at = Instant::now();
     let mut has_succeeded = false;
     let mut last_outage_at = None;
+    // The periods are also in memory, so that a cleanup can free a storage that is too full to record them.
+    let mut periods = UnusedPeriods::default();
     loop {
         sleep(POLL_INTERVAL).await;
         if let Some(RejectReason::NoQuorum | RejectReason::StoreUnreachable) =
@@ -61,7 +68,9 @@ pub(crate) async fn run(shared_state: Arc<SharedState>) {
         let Some(config) =
             config.filter(|config| !config.suspend_cleanup && shared_state.log.leadership().is_leader)
         else {
-            shared_state.files.lock().cleanup_problem = None;
+            let mut state = shared_state.files.lock();
+            state.cleanup_problem = None;
+            state.retained_for_backups = None;
             continue;
         };
         adopt_if_confirmed(&shared_state, &config).await;
@@ -75,7 +84,7 @@ pub(crate) async fn run(shared_state: Arc<SharedState>) {
             continue;
         }
         last_attempt_at = Instant::now();
-        let problem = delete_unused_files(&shared_state, &config).await.err();
+        let problem = clean_up(&shared_state, &config, &mut periods).await.err();
         if let Some(error) = &problem {
             tracing::warn!(error, "cannot delete unused files");
         }
@@ -97,13 +106,58 @@ async fn adopt_if_confirmed(shared_state: &SharedState, config: &Files) {
     }
 }
 
-async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Result<(), String> {
+async fn clean_up(
+    shared_state: &SharedState,
+    config: &Files,
+    periods: &mut UnusedPeriods,
+) -> Result<(), String> {
     let used_before_ms = shared_state.clock.now_ms().saturating_sub(config.cleanup_interval.as_millis());
     let unused = find_unused_files(shared_state, config, used_before_ms).await?;
-    if unused.is_empty() {
-        return Ok(());
-    }
     let storage = shared_state.files.storage().ok_or("the file storage is unavailable")?;
+    let owner = shared_state.state_summary().files.owner(config.instance.as_deref());
+    let stored = UnusedPeriods::load(&storage, owner).await?;
+    *periods = UnusedPeriods::continued(&unused, [&stored, &*periods], shared_state.clock.now_ms());
+    let recorded = if *periods == stored { Ok(()) } else { periods.store(&storage, owner).await };
+    let expired = exclude_retained_files(shared_state, config, &storage, periods, unused).await?;
+    delete_files(shared_state, config, &storage, &expired).await.and(recorded)
+}
+
+/// Returns the `unused` files that no backup can link to, and notes in the status whether backups retain any others.
+async fn exclude_retained_files(
+    shared_state: &SharedState,
+    config: &Files,
+    storage: &Storage,
+    periods: &UnusedPeriods,
+    mut unused: Vec<UnusedFile>,
+) -> Result<Vec<UnusedFile>, String> {
+    // The margin covers clock skew, and the time that the first backup in a directory takes until it is reported.
+    let margin_ms = config.cleanup_interval.as_millis() / 2;
+    let was_unused_at = |file: &UnusedFile, time_ms: u64| {
+        let since_ms = periods.since_ms(file.id, file.last_used_ms);
+        since_ms.is_some_and(|since_ms| since_ms.saturating_add(margin_ms) <= time_ms)
+    };
+    let now_ms = shared_state.clock.now_ms();
+    unused.retain(|file| was_unused_at(file, now_ms));
+
+    let mut retained_for_backups = None;
+    let data_id = shared_state.state_summary().data_id;
+    if let Some(data_id) = data_id.filter(|_| !unused.is_empty())
+        && let Some(oldest) = find_oldest_backup(storage, data_id).await?
+    {
+        let unused_count = unused.len();
+        unused.retain(|file| was_unused_at(file, oldest.taken_ms));
+        retained_for_backups = (unused.len() < unused_count).then_some(oldest.description);
+    }
+    shared_state.files.lock().retained_for_backups = retained_for_backups;
+    Ok(unused)
+}
+
+async fn delete_files(
+    shared_state: &SharedState,
+    config: &Files,
+    storage: &Storage,
+    unused: &[UnusedFile],
+) -> Result<(), String> {
     // A file that cannot be deleted must not hold up the others.
     let mut result = Ok(());
     let mut deleted_count = 0;
@@ -117,7 +171,7 @@ async fn delete_unused_files(shared_state: &SharedState, config: &Files) -> Resu
             return result
                 .and(Err("the cleanup ran out of time, and will continue in a few minutes".to_owned()));
         }
-        let lookups = batch.iter().map(|file| find_lost_claim(shared_state, &storage, config, file.id));
+        let lookups = batch.iter().map(|file| find_lost_claim(shared_state, storage, config, file.id));
         let mut deletable = Vec::new();
         for (file, lost_claim) in batch.iter().zip(join_all(lookups).await) {
             match lost_claim {
@@ -183,15 +237,20 @@ fn exclude_shared_files(
         if candidates.is_empty() {
             break;
         }
-        segments.scan_for_word(shard, snapshot, PATH.trim_start_matches('/'), |record| {
-            let Some((_, message)) = record.message().filter(|_| record.is_text()) else { return };
-            let Some(author) = message.author() else { return };
-            for file in linked_files(&message.text) {
-                if candidates.get(&file).is_some_and(|listed| listed.uploader == author.number) {
-                    candidates.remove(&file);
+        segments.scan_for_word(
+            shard,
+            snapshot,
+            PATH.trim_start_matches('/'),
+            &ALL_TIMES_MS,
+            |_, record| {
+                let Some((author, text)) = author_and_text(record) else { return };
+                for file in linked_files(text) {
+                    if candidates.get(&file).is_some_and(|listed| listed.uploader == author) {
+                        candidates.remove(&file);
+                    }
                 }
-            }
-        })?;
+            },
+        )?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Handles `GET` and `HEAD /files/ID/NAME`. It reads only the storage, so downloads work without the room's log.
+//! Handles `GET` and `HEAD /files/ID/NAME`.
 
-use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use chat_protocol::name::network_of;
 use chat_state::command::FileId;
@@ -10,7 +10,7 @@ use hyper::{Method, Response, StatusCode, body::Frame, header, http::request::Pa
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    FileService,
+    access, downloader,
     error::RequestError,
     file_name, media_type,
     range::{self, RequestedRange},
@@ -18,33 +18,47 @@ use super::{
     slots::Slot,
     storage::Storage,
 };
-use crate::listeners::http::{self, Body};
+use crate::{
+    admin::shared_state::SharedState,
+    listeners::{
+        http::{self, Body},
+        trusted_proxies::Client,
+    },
+};
 
 /// Time after which a download is aborted if the client or the storage makes no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The `Cache-Control` header of downloads. Files are immutable, but `max-age` is short so that browsers do not keep
-/// showing a deleted file.
-const CACHE_CONTROL: &str = "private, max-age=3600";
+/// The `Cache-Control` header of downloads. Access can end at any time, so browsers must revalidate.
+const CACHE_CONTROL: &str = "private, no-cache";
+/// The `Content-Security-Policy` header of video and audio. A browser's player requests the file again, and would send
+/// no cookie from an opaque origin. Scripts remain disabled, and such a file is never parsed as a page.
+const PLAYER_POLICY: &str = "sandbox allow-same-origin; default-src 'none'; img-src 'self'; media-src 'self'; style-src 'unsafe-inline'";
 
 pub(super) async fn download(
     head: &Parts,
-    address: IpAddr,
-    service: &FileService,
+    client: Client,
+    shared_state: &SharedState,
 ) -> Result<Response<Body>, RequestError> {
+    let service = &shared_state.files;
     let id_segment = route::subpath(head.uri.path()).and_then(|subpath| subpath.split('/').next());
     let file = id_segment.and_then(FileId::parse).ok_or(RequestError::NotFound)?;
-    // Return a generic message, because the storage error would reveal the bucket and server to anonymous clients.
-    let storage_error = || {
-        service.storage_failed.notify_one();
-        RequestError::Storage("try again later".to_owned())
+    service.catch_up.wait(shared_state).await;
+    let Some(downloader) = downloader::identify(&head.headers, client, shared_state).await? else {
+        if downloader::is_navigation(&head.headers) {
+            return Ok(redirect_to_sign_in(head.uri.path(), file));
+        }
+        return Err(downloader::anonymous_error(&head.headers, client, shared_state));
     };
-    let storage = service.storage().ok_or_else(storage_error)?;
+    let is_public = matches!(downloader, access::Downloader::Anyone);
     let slot = service
         .download_slots
-        .acquire(network_of(address))
+        .acquire(network_of(client.address))
         .await
         .ok_or_else(RequestError::too_many_transfers)?;
-    let info = storage.read_info(file).await.map_err(|_| storage_error())?.ok_or(RequestError::NotFound)?;
+    access::authorize(shared_state, downloader, client.address, file).await?;
+    let storage = service.storage().ok_or_else(|| service.report_read_failure())?;
+    let info = storage.read_info(file).await.map_err(|_| service.report_read_failure())?;
+    let info = info.ok_or(RequestError::NotFound)?;
 
     let request_header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
     let etag = format!("\"{file}\"");
@@ -52,12 +66,20 @@ pub(super) async fn download(
     // file served as HTML or JavaScript.
     let content_type = media_type::choose(&info.content_type, "");
     let disposition = if content_type == media_type::DOWNLOAD { "attachment" } else { "inline" };
+    let is_played = content_type.starts_with("video/") || content_type.starts_with("audio/");
     let mut response = Response::builder()
         .header(header::ETAG, &etag)
         .header(header::CACHE_CONTROL, CACHE_CONTROL)
         .header(header::ACCEPT_RANGES, "bytes")
         .header(header::CONTENT_TYPE, content_type)
         .header(header::CONTENT_DISPOSITION, file_name::to_content_disposition(disposition, &info.name));
+    if is_played {
+        response = response.header(header::CONTENT_SECURITY_POLICY, PLAYER_POLICY);
+    }
+    if !is_public {
+        // Other sites must not embed the file with the user's credentials.
+        response = response.header("cross-origin-resource-policy", "same-origin");
+    }
     if request_header(header::IF_NONE_MATCH).is_some_and(|etags| etags.contains(&etag)) {
         return Ok(response
             .status(StatusCode::NOT_MODIFIED)
@@ -86,6 +108,20 @@ pub(super) async fn download(
         stream_body(storage, file, range, slot)
     };
     Ok(response.body(body).expect("the headers are ASCII"))
+}
+
+/// Sends a browser to the web client, which opens the file once the user has signed in.
+///
+/// The URL is relative, because a proxy may add a path prefix. Its empty fragment replaces the fragment of the link,
+/// which the web client would take for the name of a channel.
+fn redirect_to_sign_in(path: &str, file: FileId) -> Response<Body> {
+    let to_root = "../".repeat(path.matches('/').count() - 1);
+    Response::builder()
+        .status(StatusCode::SEE_OTHER)
+        .header(header::LOCATION, format!("{to_root}?file={file}#"))
+        .header(header::CACHE_CONTROL, "no-store")
+        .body(http::full_body(""))
+        .expect("the headers are ASCII")
 }
 
 /// Returns a response body that streams a byte range of a file.

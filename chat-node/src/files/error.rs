@@ -15,7 +15,7 @@ use crate::listeners::http::{self, Body};
 pub(super) enum RequestError {
     #[error("This room does not store files. An administrator can enable them with the setting `files`")]
     Disabled,
-    #[error("This file does not exist, or it was deleted")]
+    #[error("This file does not exist, was deleted, or was not shared with you")]
     NotFound,
     #[error("The requested range is outside the file, which has {file_bytes} bytes")]
     RangeNotSatisfiable { file_bytes: u64 },
@@ -35,7 +35,7 @@ pub(super) enum RequestError {
     TooLarge { limit: String },
     #[error(
         "Your files would exceed the limit of {limit} per account. Delete messages with files, which frees their \
-         space within hours, or ask an administrator to raise files.maxAccountSize"
+         space once the room's backups of them have expired, or ask an administrator to raise files.maxAccountSize"
     )]
     AccountQuota { limit: String },
     #[error(

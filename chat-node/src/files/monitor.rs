@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, io, path::Path, sync::Arc, time::Duration};
 
 use chat_backup::storage::s3_client;
 use contract::{
-    backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE},
+    backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, S3_SCHEME},
     files::{FileBucket, Files},
     text_encoding,
 };
@@ -71,7 +71,7 @@ async fn open_and_check(
     let reusable_location = reusable.as_ref().map(|storage| storage.location.clone());
     let (files, data_directory) = (files.clone(), data_directory.to_owned());
     let reopen = task::spawn_blocking(move || {
-        let location = resolve_location(&files, &data_directory)?;
+        let location = resolve_location(Some(&files), &data_directory)?;
         let has_changed = reusable_location.as_ref() != Some(&location);
         has_changed.then(|| Storage::open(location).map(Arc::new)).transpose()
     });
@@ -86,11 +86,24 @@ async fn open_and_check(
     storage.check_readable(&probe_object).await
 }
 
-fn resolve_location(files: &Files, data_directory: &Path) -> Result<Location, String> {
-    if let Some(bucket) = &files.s3 {
+/// Returns the path or URL of the storage.
+pub(super) fn describe_location(files: &Files, data_directory: &Path) -> String {
+    match &files.s3 {
+        Some(s3) => format!("{S3_SCHEME}{}/{}", s3.bucket, s3.prefix.as_deref().unwrap_or_default()),
+        None => files
+            .directory
+            .clone()
+            .unwrap_or_else(|| data_directory.join(DEFAULT_DIRECTORY))
+            .display()
+            .to_string(),
+    }
+}
+
+pub(super) fn resolve_location(files: Option<&Files>, data_directory: &Path) -> Result<Location, String> {
+    if let Some(bucket) = files.and_then(|files| files.s3.as_ref()) {
         return resolve_bucket(bucket);
     }
-    if let Some(directory) = &files.directory {
+    if let Some(directory) = files.and_then(|files| files.directory.as_ref()) {
         return Ok(Location::Directory(directory.clone()));
     }
     let directory = data_directory.join(DEFAULT_DIRECTORY);

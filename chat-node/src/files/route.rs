@@ -1,7 +1,8 @@
 //! Dispatches the requests for `/files` on the web ports.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
+use chat_session::FileOperation;
 use contract::files::PATH;
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -9,18 +10,19 @@ use hyper::{
     header::{self, HeaderName, HeaderValue},
 };
 
-use super::{download, error::RequestError, upload};
+use super::{download, downloader, error::RequestError, upload};
 use crate::{
     admin::shared_state::SharedState,
     listeners::{
         http::{self, Body},
         origin::OriginPolicy,
+        trusted_proxies::Client,
     },
 };
 
 const ALLOWED_METHODS: &str = "GET, HEAD, OPTIONS, POST, PUT";
 
-/// Headers of every response. `sandbox` gives a file an opaque origin and disables its scripts. The other
+/// Default headers of every response. `sandbox` gives a file an opaque origin and disables its scripts. The other
 /// directives are what browsers need to display an image or a video in its own tab.
 const SECURITY_HEADERS: [(HeaderName, &str); 4] = [
     (
@@ -40,7 +42,7 @@ pub(crate) fn subpath(path: &str) -> Option<&str> {
 
 pub(crate) async fn handle_request(
     request: Request<Incoming>,
-    address: IpAddr,
+    client: Client,
     origins: OriginPolicy<'_>,
     shared_state: &Arc<SharedState>,
 ) -> Response<Body> {
@@ -59,23 +61,31 @@ pub(crate) async fn handle_request(
                 "This page may not upload files: its origin is not in the listener's allowedOrigins";
             reject(request, &RequestError::Forbidden(message.to_owned()))
         }
+        (_, Method::GET) if subpath(request.uri().path()) == Some(downloader::SESSION_SUBPATH) => {
+            let result =
+                Box::pin(downloader::issue_cookie(&request.into_parts().0.headers, client, shared_state))
+                    .await;
+            result.unwrap_or_else(|error| error.response())
+        }
         (_, Method::GET | Method::HEAD) => {
-            let result = download::download(&request.into_parts().0, address, &shared_state.files).await;
-            count_and_respond("download", result, shared_state)
+            // The box keeps this large future out of the future of every HTTP connection.
+            let result = Box::pin(download::download(&request.into_parts().0, client, shared_state)).await;
+            count_and_respond(FileOperation::Download, result, shared_state)
         }
         (Some(config), Method::POST | Method::PUT) => {
-            let result = upload::upload(request, address, config, shared_state).await;
-            count_and_respond("upload", result, shared_state)
+            let result = upload::upload(request, client.address, config, shared_state).await;
+            count_and_respond(FileOperation::Upload, result, shared_state)
         }
         (_, Method::OPTIONS) => options_response(),
         _ => http::method_not_allowed(ALLOWED_METHODS),
     };
 
     let headers = response.headers_mut();
-    headers.extend(SECURITY_HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    for (name, value) in SECURITY_HEADERS {
+        headers.entry(name).or_insert(HeaderValue::from_static(value));
+    }
     if is_download {
-        // Allow any origin, because a browser's built-in video player sends requests from the opaque origin of the
-        // CSP sandbox. This is safe because downloads use no credentials.
+        // With `*`, a browser shows the response to another origin only if it has added no cookie or stored password.
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
     } else if let Some(origin) = origin.filter(|_| is_origin_allowed) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -91,12 +101,12 @@ fn reject(request: Request<Incoming>, error: &RequestError) -> Response<Body> {
 }
 
 fn count_and_respond(
-    operation: &'static str,
+    operation: FileOperation,
     result: Result<Response<Body>, RequestError>,
     shared_state: &SharedState,
 ) -> Response<Body> {
     let label = result.as_ref().map_or_else(|error| error.status_and_label().1, |_| "ok");
-    *shared_state.files.lock().request_counts.entry((operation, label)).or_default() += 1;
+    *shared_state.files.lock().request_counts.entry((operation.name(), label)).or_default() += 1;
     result.unwrap_or_else(|error| error.response())
 }
 

@@ -4,7 +4,8 @@
 //! uploads are not used: each upload would need a 5 MiB buffer, and a crash would leave orphaned parts that do not
 //! appear in object listings.
 //!
-//! Once a file is shared, `ID/claim-OWNER` has the time of its latest claim. See `claims.rs`.
+//! Once a file is shared, `ID/claim-OWNER` has the time of its latest claim. See `claims.rs`. The directory
+//! `retention` belongs to `retention.rs`.
 
 use std::{collections::BTreeMap, fs, io, ops::Range, path::PathBuf, time::Duration};
 
@@ -29,7 +30,8 @@ pub(super) const PART_BYTES: u64 = 1 << 20;
 /// Size of one read from a directory. A download buffers up to three reads.
 const DIRECTORY_READ_BYTES: u64 = PART_BYTES / 4;
 const FORMAT: u32 = 1;
-const INFO_OBJECT: &str = "info.json";
+pub(super) const INFO_OBJECT: &str = "info.json";
+const CLAIM_PREFIX: &str = "claim-";
 /// Timeout for one operation, including its retries.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -107,7 +109,7 @@ impl Storage {
 
     /// Returns `None` if the file does not exist or is incomplete.
     pub(super) async fn read_info(&self, file: FileId) -> Result<Option<FileInfo>, String> {
-        let Some(bytes) = self.read_object(&self.object_path(file, INFO_OBJECT)).await? else {
+        let Some(bytes) = self.read_path(&self.object_path(file, INFO_OBJECT)).await? else {
             return Ok(None);
         };
         let info = serde_json::from_slice::<FileInfo>(&bytes).ok().filter(|info| info.format == FORMAT);
@@ -121,7 +123,7 @@ impl Storage {
 
     /// Returns the time from [`Self::write_claim`], or `None` if there is no record.
     pub(super) async fn read_claim(&self, file: FileId, owner: FileOwner) -> Result<Option<u64>, String> {
-        let Some(bytes) = self.read_object(&self.claim_path(file, owner)).await? else { return Ok(None) };
+        let Some(bytes) = self.read_path(&self.claim_path(file, owner)).await? else { return Ok(None) };
         serde_json::from_slice(&bytes).map(Some).map_err(|_| {
             format!(
                 "an object named claim-{owner} in {} is damaged, so its file is retained. Delete each object of \
@@ -129,6 +131,32 @@ impl Storage {
                 self.location.describe()
             )
         })
+    }
+
+    /// Returns whether any room has recorded that the file was shared.
+    pub(super) async fn has_claim(&self, file: FileId) -> Result<bool, String> {
+        Ok(self.list(&file.to_string()).await?.iter().any(|name| name.starts_with(CLAIM_PREFIX)))
+    }
+
+    /// Returns the names of the objects in a directory or prefix of the storage.
+    pub(super) async fn list(&self, directory: &str) -> Result<Vec<String>, String> {
+        let listing = self.store.list(Some(&self.prefix.clone().join(directory)));
+        let objects: Vec<_> = self.run(Action::List, listing.try_collect()).await?;
+        Ok(objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned).collect())
+    }
+
+    /// Reads a whole object. Returns `None` if it does not exist.
+    pub(super) async fn read_object(&self, directory: &str, name: &str) -> Result<Option<Bytes>, String> {
+        self.read_path(&self.prefix.clone().join(directory).join(name)).await
+    }
+
+    pub(super) async fn write_object(
+        &self,
+        directory: &str,
+        name: &str,
+        bytes: Vec<u8>,
+    ) -> Result<(), String> {
+        self.write(&self.prefix.clone().join(directory).join(name), bytes).await
     }
 
     /// Streams a range of a file's content.
@@ -182,7 +210,7 @@ impl Storage {
 
     /// Checks that the storage responds, by reading an object that need not exist.
     pub(super) async fn check_readable(&self, object: &str) -> Result<(), String> {
-        self.read_object(&self.prefix.clone().join(object)).await.map(drop)
+        self.read_path(&self.prefix.clone().join(object)).await.map(drop)
     }
 
     /// Checks that `object` can be written and deleted.
@@ -200,7 +228,7 @@ impl Storage {
     }
 
     fn claim_path(&self, file: FileId, owner: FileOwner) -> Path {
-        self.object_path(file, &format!("claim-{owner}"))
+        self.object_path(file, &format!("{CLAIM_PREFIX}{owner}"))
     }
 
     async fn write(&self, path: &Path, bytes: Vec<u8>) -> Result<(), String> {
@@ -210,7 +238,7 @@ impl Storage {
         }
     }
 
-    async fn read_object(&self, path: &Path) -> Result<Option<Bytes>, String> {
+    async fn read_path(&self, path: &Path) -> Result<Option<Bytes>, String> {
         let read = async {
             match self.store.get(path).await {
                 Err(error) if s3_error::is_not_found(&error) && !s3_error::is_missing_bucket(&error) => {
@@ -255,7 +283,7 @@ impl Storage {
 }
 
 impl Location {
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         match self {
             Self::Directory(directory) => directory.display().to_string(),
             Self::S3 { bucket, prefix, .. } => format!("{S3_SCHEME}{bucket}/{prefix}"),

@@ -2,7 +2,7 @@
 
 use std::{mem, net::IpAddr, sync::Arc, time::Duration};
 
-use chat_session::{FileCommandError, Worker};
+use chat_session::{FileCommandError, FileOperation, Worker};
 use chat_state::{
     command::{FileCommand, FileId, FileReservation},
     outcome::Refusal,
@@ -85,8 +85,10 @@ impl Upload {
         shared_state: &Arc<SharedState>,
     ) -> Result<Self, RequestError> {
         let service = &shared_state.files;
-        let uploader =
-            service.authenticator.authenticate(&head.headers, address, &shared_state.worker_pool).await?;
+        let uploader = service
+            .authenticator
+            .authenticate(FileOperation::Upload, &head.headers, address, &shared_state.worker_pool)
+            .await?;
         let limits = config.validate().expect("the configuration was validated when it was loaded");
         let bytes = match declared_bytes.unwrap_or(limits.file_bytes) {
             0 => return Err(RequestError::Empty),

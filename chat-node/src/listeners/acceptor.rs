@@ -271,7 +271,7 @@ async fn respond<C: UpgradableConnection>(
         is_proxied: web.trusted_proxies.contains(peer.address),
     };
     if files::route::subpath(request.uri().path()).is_some() {
-        return files::route::handle_request(request, client.address, origins, &web.shared_state).await;
+        return files::route::handle_request(request, client, origins, &web.shared_state).await;
     }
     let provider = web.identity_provider.as_ref().map(|provider| provider.host());
     let room_info = || {

@@ -18,7 +18,7 @@ pub(crate) mod http;
 pub(crate) mod https;
 pub(crate) mod listen;
 pub(crate) mod origin;
-mod plaintext;
+pub(crate) mod plaintext;
 pub(crate) mod proxy_protocol;
 pub(crate) mod rejection_sender;
 pub(crate) mod tcp;

@@ -9,13 +9,16 @@ use crate::{accounts::identity_provider::sign_in, files, listeners::trusted_prox
 ///
 /// Webhooks are served, because their senders are often in the same cluster, and a hook's token can only post.
 pub(super) fn rejection<B>(request: &Request<B>, client: Client, listeners: &Listeners) -> Option<String> {
-    let is_protected = client.secure || is_localhost(client.address);
-    if is_protected || !involves_credentials(request) {
-        return None;
-    }
-    listeners.plaintext_rejection()
+    rejection_of_credentials(client, listeners).filter(|_| involves_credentials(request))
 }
 
+/// Returns the message with which to reject the credentials of `client`, or `None` if it may send them.
+pub(crate) fn rejection_of_credentials(client: Client, listeners: &Listeners) -> Option<String> {
+    let is_protected = client.secure || is_localhost(client.address);
+    if is_protected { None } else { listeners.plaintext_rejection() }
+}
+
+/// Guests and public links need no password, so the route decides on downloads with a session or without credentials.
 fn involves_credentials<B>(request: &Request<B>) -> bool {
     let path = request.uri().path();
     if files::route::subpath(path).is_none() {

@@ -56,7 +56,7 @@ const ROOM_INFO_PATH: &str = "/room.json";
 /// Request header in which the web client sends its origin, to ask whether that origin may open a WebSocket.
 ///
 /// The client has to ask because browsers do not tell a page why a WebSocket handshake failed.
-const PAGE_ORIGIN_HEADER: HeaderName = HeaderName::from_static("page-origin");
+pub(crate) const PAGE_ORIGIN_HEADER: HeaderName = HeaderName::from_static("page-origin");
 
 /// Public information about the room, used by the web client's login form.
 #[derive(Default, Serialize)]

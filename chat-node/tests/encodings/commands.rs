@@ -269,6 +269,7 @@ fn access_policy() -> AccessPolicy {
         channel_operators: [("#lounge".into(), vec!["ben".into()])].into(),
         channel_modes: [("#lounge".into(), modes)].into(),
         hook_channels: [("alerts".into(), "#lounge".into())].into(),
+        has_public_file_links: true,
     }
 }
 

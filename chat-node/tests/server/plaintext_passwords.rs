@@ -21,6 +21,7 @@ use crate::{
 };
 
 const ADVICE: &str = "connect with TLS to port 16697";
+const DOWNLOAD: &str = "GET /files/00000000000000000000000000000000/a";
 
 /// Starts a node with the account `ann`. `more` is appended to the keys of `listeners`.
 fn start(command: Command, more: &str) -> Fixture {
@@ -108,6 +109,7 @@ fn credentials_in_plaintext_are_rejected_with_the_tls_port() {
         ("POST /files", ""),
         ("GET /files/0/a", "Authorization: Basic YTpi\r\n"),
         ("GET /files/0/a", "Authorization: Bearer token\r\n"),
+        (DOWNLOAD, ""),
         ("GET /sign-in", ""),
         ("POST /sign-in", ""),
     ] {
@@ -115,6 +117,18 @@ fn credentials_in_plaintext_are_rejected_with_the_tls_port() {
         assert!(status == 403 && body.contains(ADVICE), "{target}: {status} {body}");
     }
     assert_eq!(request(node, "GET /", "").0, 200);
+}
+
+#[test]
+fn only_guests_download_in_plaintext() {
+    let fixture = start(node_command(), "");
+    let node = &fixture.node;
+    let download = |client: &mut Client| {
+        request(node, DOWNLOAD, &format!("Authorization: Chatroom-Session {}\r\n", read_resume_token(client)))
+    };
+    assert_eq!(download(&mut remote_client(node).register("guest", RESUMABLE)).0, 404);
+    let (status, body) = download(&mut crate::files::sign_in(node, "ann", RESUMABLE));
+    assert!(status == 403 && body.contains(ADVICE), "{status} {body}");
 }
 
 #[test]

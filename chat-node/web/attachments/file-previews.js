@@ -8,6 +8,7 @@ import { h, icon, setText } from '../dom.js';
 import { formatTypeAndSize } from './file-labels.js';
 import { fileHostOf, findFileLinks, isHostedAt, previewSize } from './file-links.js';
 import { fetchFileInfo } from './file-requests.js';
+import { whenAuthorized } from './file-session.js';
 import { confirmFiles, isConfirmed, withCurrentLinks } from './moved-files.js';
 
 /** @import { Item, State } from '../types.js' */
@@ -18,7 +19,7 @@ const PRELOAD_MARGIN_PX = 800;
 const RETRY_INTERVAL_MS = 15_000;
 /** Maximum number of failed downloads of a stored image. A corrupt image is indistinguishable from a failed request. */
 const MAX_IMAGE_FAILURES = 5;
-const PROBLEMS = { deleted: 'File deleted', unavailable: 'Unavailable now' };
+const PROBLEMS = { deleted: 'Deleted or private', unavailable: 'Unavailable now' };
 
 export class FilePreviews {
   /** Increases whenever `filesOf` may return other files for the same message. */
@@ -191,7 +192,7 @@ export class FilePreviews {
  * @returns {Promise<boolean>}
  */
 async function hasLoaded(image) {
-  if (!image || image.complete) return Boolean(image?.naturalWidth);
+  if (!image || (image.src && image.complete)) return Boolean(image?.naturalWidth);
   return new Promise((resolve) => {
     image.addEventListener('load', () => resolve(true));
     image.addEventListener('error', () => resolve(false));
@@ -205,8 +206,9 @@ async function hasLoaded(image) {
  * @returns {HTMLElement}
  */
 export function buildImage({ path }) {
-  const image = h('img', { class: 'file-image', src: path, alt: '', draggable: 'false' });
+  const image = h('img', { class: 'file-image', alt: '', draggable: 'false' });
   image.addEventListener('load', () => image.classList.add('loaded'));
   image.addEventListener('error', () => image.remove());
+  whenAuthorized().then(() => image.setAttribute('src', path));
   return image;
 }

@@ -2,6 +2,7 @@
 
 import { decodeFileName, encodeFileName } from './file-labels.js';
 import { formatFileLink, parseFileLink } from './file-links.js';
+import { whenAuthorized } from './file-session.js';
 
 /**
  * @typedef {{ token: string, signal: AbortSignal, onProgress: (fraction: number) => void }} UploadOptions
@@ -23,14 +24,14 @@ export async function uploadFile(file, options) {
 }
 
 /**
- * Requests the real name and the size of a file.
- * @param {import('./file-links.js').FileLink} link
+ * Requests the real name and the size of a file. A file that the user may not read counts as deleted.
+ * @param {{ path: string, name: string }} link
  * @returns {Promise<FileInfo>}
  */
 export async function fetchFileInfo({ path, name }) {
-  // The browser's cache would hide from the uploader that the file was deleted.
+  const headers = { Authorization: `Chatroom-Session ${await whenAuthorized()}` };
   const signal = AbortSignal.timeout(INFO_TIMEOUT_MS);
-  const response = await fetch(path, { method: 'HEAD', cache: 'no-store', signal }).catch(() => null);
+  const response = await fetch(path, { method: 'HEAD', cache: 'no-store', headers, signal }).catch(() => null);
   if (!response?.ok) return { status: response?.status === 404 ? 'deleted' : 'unavailable' };
   const [, encodedName] = /filename\*=UTF-8''([^;\s]+)/i.exec(response.headers.get('Content-Disposition') ?? '') ?? [];
   // A proxy that compresses responses omits the length.

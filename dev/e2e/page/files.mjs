@@ -3,6 +3,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 
+import { PASSWORD } from './account.mjs';
 import { becomes, push, withoutRateLimit } from './messages.mjs';
 
 /** Restarts the chat node with file uploads turned on. */
@@ -83,4 +84,9 @@ function drawChart(title) {
   context.lineTo(96, yOf(0));
   context.fill();
   return canvas.toDataURL().split(',')[1];
+}
+
+/** Requests a file as a script does, with the password of an account. */
+export function fetchAs(account, url, method = 'GET') {
+  return fetch(url, { method, headers: { Authorization: `Basic ${btoa(`${account}:${PASSWORD}`)}` } });
 }

@@ -33,6 +33,11 @@ pub struct Files {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<FileVolume>,
 
+    /// Whether anyone who has a file's URL can read the file without signing in. By default, only its uploader and
+    /// the readers of the uploader's message can. Chat nodes before 0.8.0 reject the value true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_links: Option<bool>,
+
     /// Maximum size of one file, from 1Mi to 1Gi.
     #[serde(default = "files::default_max_file_size")]
     #[schemars(pattern(SIZE_PATTERN))]

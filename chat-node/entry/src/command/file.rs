@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::AccountNumber;
 
-/// The random ID of an uploaded file. Whoever knows it can read the file.
+/// The random ID of an uploaded file. In a room with public links, whoever knows it can read the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FileId(pub [u8; 16]);
 

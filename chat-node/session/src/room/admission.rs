@@ -1,6 +1,6 @@
 //! The admission check: whether an account or a guest may be in the room now.
 //!
-//! Every sign-in, registration, resume, upload and push passes this check, after its credentials have been verified.
+//! Every sign-in, registration, resume, upload, download and push passes this check, after its credentials have been verified.
 //! Open sessions pass it again whenever its inputs [change](super::rights_changes).
 
 use chat_state::{

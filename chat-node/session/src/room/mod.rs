@@ -16,6 +16,7 @@ pub(crate) mod deletions;
 mod direct_history;
 mod event_tags;
 mod features;
+pub(crate) mod file_readers;
 pub(crate) mod founders;
 pub(crate) mod managed_entries;
 pub(crate) mod names_cache;

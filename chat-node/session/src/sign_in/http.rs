@@ -2,7 +2,11 @@
 
 use std::borrow::Cow;
 
-use chat_state::{command::PasswordKeys, directory::Account, ids::AccountNumber};
+use chat_state::{
+    command::{PasswordKeys, TokenHash},
+    directory::Account,
+    ids::AccountNumber,
+};
 
 use crate::{
     audit::{
@@ -10,7 +14,7 @@ use crate::{
         names::{REJECTED, denial_name, known_account},
     },
     close::CloseReason,
-    room::RoomView,
+    room::{RoomView, file_readers::FileReader},
     sign_in::{SignIns, token_job::ProviderUser},
     token,
 };
@@ -24,6 +28,23 @@ pub enum HttpCredentials {
     ProviderUser(ProviderUser),
     /// The resume token of a session.
     ResumeToken(String),
+}
+
+/// What an HTTP request needs its credentials for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileOperation {
+    Upload,
+    Download,
+}
+
+impl FileOperation {
+    /// Returns the name of the operation in the audit log and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Upload => "upload",
+            Self::Download => "download",
+        }
+    }
 }
 
 /// The reason why an HTTP request is not authenticated. Each variant has a message for the user.
@@ -43,18 +64,22 @@ fn forbidden(message: &str) -> HttpAuthError {
 }
 
 const GUESTS_NOT_ALLOWED: &str = "Guests cannot upload files: sign in to an account of your own";
+const SHARED_PASSWORD_CANNOT_DOWNLOAD: &str =
+    "The shared password gives no access to files: open the link in a browser, or use an account of your own";
+const SESSION_ENDED: &str = "Your session has ended: connect again";
 
 impl SignIns {
     pub(crate) fn http_password_parameters(
         &self,
         room: &RoomView,
         audit: &mut AuditLog,
+        operation: FileOperation,
         host: &str,
         account: &str,
     ) -> Result<([u8; 16], u32), HttpAuthError> {
         let account = room.account_for_sign_in(account);
         self.check_attempt_limit(room, host, &account)
-            .inspect_err(|error| audit_request(room, audit, host, &account, Some(error)))?;
+            .inspect_err(|error| audit_request(room, audit, operation, host, &account, Some(error)))?;
         check_not_pending(room, &account)?;
         Ok(self.password_parameters(room, &account))
     }
@@ -63,6 +88,7 @@ impl SignIns {
         &mut self,
         room: &RoomView,
         audit: &mut AuditLog,
+        operation: FileOperation,
         host: &str,
         credentials: &HttpCredentials,
     ) -> Result<AccountNumber, HttpAuthError> {
@@ -78,8 +104,8 @@ impl SignIns {
             (Err(_), HttpCredentials::Password { account, .. }) => room.account_for_sign_in(account),
             (Err(_), _) => Cow::Borrowed(""),
         };
-        let result = account.and_then(|_| admit_request(room, host, &name, credentials));
-        audit_request(room, audit, host, &name, result.as_ref().err());
+        let result = account.and_then(|_| admit_request(room, operation, host, &name, credentials));
+        audit_request(room, audit, operation, host, &name, result.as_ref().err());
         result
     }
 
@@ -109,16 +135,39 @@ impl SignIns {
     }
 }
 
-/// Checks that the account `name`, whose credentials are valid, may upload files.
+/// Authenticates a download by the hash of a resume token. Unlike an upload, a download may come from a guest.
+///
+/// The web client sends such a request for every image, so there is no audit event.
+pub(crate) fn reader_of_session(
+    room: &RoomView,
+    host: &str,
+    token: &TokenHash,
+) -> Result<FileReader, HttpAuthError> {
+    let directory = room.replicas.directory();
+    let session = directory.session_by_token(token).ok_or_else(|| forbidden(SESSION_ENDED))?;
+    let user = directory.session(session).ok_or_else(|| forbidden(SESSION_ENDED))?.user;
+    room.admit_session_from(user, session, host).map_err(|reason| forbidden(&reason.text()))?;
+    let account = directory.named_account_of(user);
+    if let Some(account) = &account {
+        check_not_pending(room, &account.name)?;
+    }
+    Ok(FileReader { user: Some(user), account: account.map(|account| account.number), host: host.to_owned() })
+}
+
+/// Checks that the account `name`, whose credentials are valid, may use files.
 fn admit_request(
     room: &RoomView,
+    operation: FileOperation,
     host: &str,
     name: &str,
     credentials: &HttpCredentials,
 ) -> Result<AccountNumber, HttpAuthError> {
     check_not_pending(room, name)?;
     if room.is_guest_account(name) {
-        return Err(forbidden(GUESTS_NOT_ALLOWED));
+        return Err(forbidden(match operation {
+            FileOperation::Upload => GUESTS_NOT_ALLOWED,
+            FileOperation::Download => SHARED_PASSWORD_CANNOT_DOWNLOAD,
+        }));
     }
     if room.replicas.directory().find_ban_for_client(name, host, Some(name), room.now.unix_ms).is_some() {
         return Err(forbidden("You are banned from this server"));
@@ -133,6 +182,7 @@ fn admit_request(
 fn audit_request(
     room: &RoomView,
     audit: &mut AuditLog,
+    operation: FileOperation,
     host: &str,
     account: &str,
     error: Option<&HttpAuthError>,
@@ -151,7 +201,7 @@ fn audit_request(
     let actor = Actor { account: known_account(room, account), nick: None, address: Some(host.to_owned()) };
     audit.record(AuditEvent {
         failure,
-        ..AuditEvent::new(AuditAction::SignIn).by(actor).with_detail("upload")
+        ..AuditEvent::new(AuditAction::SignIn).by(actor).with_detail(operation.name())
     });
 }
 
@@ -178,6 +228,6 @@ fn account_by_resume_token<'a>(room: &'a RoomView, text: &str) -> Result<&'a Acc
         let user = directory.session(session)?.user;
         room.admit_session(user, session).is_ok().then_some(user)
     });
-    let user = user.ok_or_else(|| forbidden("Your session has ended: connect again"))?;
+    let user = user.ok_or_else(|| forbidden(SESSION_ENDED))?;
     directory.account_of(user).ok_or_else(|| forbidden(GUESTS_NOT_ALLOWED))
 }

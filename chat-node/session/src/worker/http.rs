@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chat_state::{
-    command::{FileCommand, PushCommand, PushTarget},
+    command::{FileCommand, PushCommand, PushTarget, TokenHash},
     ids::{AccountNumber, Position, ShardId},
 };
 use contract::push::Push;
@@ -17,7 +17,8 @@ use crate::{
         propose_push_command,
         recipients::{RecipientPiece, RecipientScan, read_push_recipients},
     },
-    sign_in::http::{HttpAuthError, HttpCredentials},
+    room::file_readers::{FileReader, MessageLocation},
+    sign_in::http::{FileOperation, HttpAuthError, HttpCredentials, reader_of_session},
     types::Now,
     worker::Worker,
 };
@@ -26,23 +27,46 @@ impl Worker {
     /// Returns the salt and iteration count for hashing a password that `host` has sent for `account`.
     pub fn http_password_parameters(
         &mut self,
+        operation: FileOperation,
         host: &str,
         account: &str,
         now: Now,
     ) -> Result<([u8; 16], u32), HttpAuthError> {
         self.room.now = now;
-        self.sign_ins.http_password_parameters(&self.room, &mut self.clients.audit, host, account)
+        self.sign_ins.http_password_parameters(&self.room, &mut self.clients.audit, operation, host, account)
     }
 
     /// Authenticates an HTTP request from `host`, and returns the account's number. Rejects guests and banned users.
     pub fn authenticate_http(
         &mut self,
+        operation: FileOperation,
         host: &str,
         credentials: &HttpCredentials,
         now: Now,
     ) -> Result<AccountNumber, HttpAuthError> {
         self.room.now = now;
-        self.sign_ins.authenticate_http(&self.room, &mut self.clients.audit, host, credentials)
+        self.sign_ins.authenticate_http(&self.room, &mut self.clients.audit, operation, host, credentials)
+    }
+
+    /// Authenticates a download from `host` by the [hash](crate::hash_token) of a session's resume token.
+    pub fn reader_of_session(
+        &mut self,
+        host: &str,
+        token: &TokenHash,
+        now: Now,
+    ) -> Result<FileReader, HttpAuthError> {
+        self.room.now = now;
+        reader_of_session(&self.room, host, token)
+    }
+
+    /// Returns whether `message` is still in the history.
+    pub fn retains_message(&self, message: &MessageLocation) -> bool {
+        self.room.retains_message(message)
+    }
+
+    /// Returns whether `message` is still in the history, and `reader` may read it.
+    pub fn may_read_message(&self, reader: &FileReader, message: &MessageLocation) -> bool {
+        self.room.may_read_message(reader, message)
     }
 
     /// Starts posting a webhook's message. [`Self::take_hook_results`] returns the result.

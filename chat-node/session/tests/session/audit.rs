@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_features::FeatureLevel;
-use chat_session::{ClientInfo, ConnectionId, Framing, HttpCredentials, derive_password_keys};
+use chat_session::{ClientInfo, ConnectionId, FileOperation, Framing, HttpCredentials, derive_password_keys};
 use chat_state::{command::Fingerprint, settings::Settings};
 use contract::config::ConnectionLimits;
 
@@ -361,6 +361,7 @@ fn other_ways_of_signing_in() {
     ] {
         let keys = derive_password_keys(PASSWORD, [7; 16], 1);
         let _ = room.worker.authenticate_http(
+            FileOperation::Upload,
             "192.0.2.4",
             &HttpCredentials::Password { account: account.into(), keys },
             room.now,
@@ -531,6 +532,7 @@ fn failures_cannot_fill_the_queue() {
     let Office { mut room, .. } = office();
     for _ in 0..40_000 {
         let _ = room.worker.authenticate_http(
+            FileOperation::Upload,
             "192.0.2.4",
             &HttpCredentials::ResumeToken(String::new()),
             room.now,

@@ -6,8 +6,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_features::FeatureLevel;
 use chat_protocol::Folded;
 use chat_session::{
-    ClientInfo, ConnectionId, Framing, HttpAuthError, HttpCredentials, ManagedEntries, ManagedEntry,
-    PENDING_ACCOUNT_TIMEOUT_MS, derive_password_keys,
+    ClientInfo, ConnectionId, FileOperation, Framing, HttpAuthError, HttpCredentials, ManagedEntries,
+    ManagedEntry, PENDING_ACCOUNT_TIMEOUT_MS, derive_password_keys,
 };
 use chat_state::{access::FileTime, command::Fingerprint, settings::Settings};
 use contract::config::ConnectionLimits;
@@ -136,7 +136,7 @@ fn assert_results(room: &mut Room, methods: &[Method], ids: &[ConnectionId], exp
 
 fn upload_with(room: &mut Room, resume_token: &str) -> Result<(), HttpAuthError> {
     let credentials = HttpCredentials::ResumeToken(resume_token.to_owned());
-    room.worker.authenticate_http("192.0.2.99", &credentials, room.now).map(drop)
+    room.worker.authenticate_http(FileOperation::Upload, "192.0.2.99", &credentials, room.now).map(drop)
 }
 
 #[test]
@@ -156,7 +156,8 @@ fn replaced_credentials_are_not_accepted_while_the_new_password_is_hashed() {
     let entries = scan(&mut room, vec![entry("ann"), entry("bob")]);
     room.advance_time(5_000);
     let ids = start_waiting(&mut room, &methods);
-    let parameters = room.worker.http_password_parameters("192.0.2.99", "ann", room.now);
+    let parameters =
+        room.worker.http_password_parameters(FileOperation::Upload, "192.0.2.99", "ann", room.now);
     assert!(matches!(parameters, Err(HttpAuthError::AccountPending(_))));
     finish_hashing(&mut room, &entries, "ann", "battery-staple");
     assert_results(&mut room, &methods, &ids, |method| method.failure);

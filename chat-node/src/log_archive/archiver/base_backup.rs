@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use chat_backup::{
     encryption::Recipients,
+    inventory::Inventory,
     log_archive::{BaseBackup, MAX_CLOCK_SKEW, Timeline, time_from_ms},
 };
 use jiff::Timestamp;
@@ -13,7 +14,7 @@ use tokio::{
 };
 
 use super::{Archiver, Setup, destination::Upload, health::Activity};
-use crate::backup::create::{StoredBackup, take_backup};
+use crate::backup::create::{StoredBackup, report_location, take_backup};
 
 /// Delay before the first attempt. Names have a precision of one second, and a backup belongs to a timeline
 /// only if the backup's name has a later time.
@@ -96,7 +97,13 @@ fn take_base_backup(
     let Setup { arguments, storage, .. } = setup;
     let nodes = arguments.node_client().map_err(|error| error.to_string())?;
     let stored = take_backup(&nodes, &**storage, arguments.label.as_ref(), recipients, |_| {});
-    let StoredBackup { name, cut, newest_entry_ms, .. } = stored.map_err(|error| error.reason)?;
+    let StoredBackup { name, cut, newest_entry_ms, uploads, .. } = stored.map_err(|error| error.reason)?;
+    if uploads.is_some() {
+        let inventory = Inventory::load(&**storage).unwrap_or_default();
+        if let Err(error) = report_location(&nodes, &**storage, &inventory, &name) {
+            tracing::warn!("{error}");
+        }
+    }
     if !cut.covers(&timeline.start) {
         return Err("the room's log has started a new lineage".to_owned());
     }

@@ -136,6 +136,11 @@ impl ChannelShard {
         Some(self.history(channel).since(since.unwrap_or_default()))
     }
 
+    /// Returns the part of the channel's history that a user could read after joining it now.
+    pub fn history_for_new_member(&self, channel: ChannelId) -> ConversationPart<'_> {
+        self.history(channel).since(self.pending_deletion_before(channel).unwrap_or_default())
+    }
+
     /// Deletes the history of a channel that was removed from the room's settings. Messages sent after the
     /// removal are kept, and the channel becomes an ordinary channel. It is adopted if it has such messages and
     /// accounts belong to it.

@@ -5,13 +5,6 @@ use contract::{config::LogConfig, split_history::HistoryExtent};
 
 use super::*;
 
-/// Sends enough messages to `channel` to move the earlier messages of its shard into a segment.
-fn fill_segment(client: &mut Client, channel: &str) {
-    for n in 0..100 {
-        say(client, channel, &format!("{n:0>300}"));
-    }
-}
-
 #[test]
 #[ignore = "slow"]
 fn a_file_lasts_until_its_uploaders_last_message_with_it_is_redacted() {
@@ -89,6 +82,8 @@ fn a_file_is_deleted_with_its_channel_or_its_erased_account() {
     bob.wait("is deleted");
     cyd.send("NICKSERV DROP cyd");
     cyd.wait("is deleted");
+    // The file of a deleted account remains readable for the readers of its message.
+    let not_erased = UploadedFile { uploader: "ann".to_owned(), ..not_erased };
     assert_cleanup_keeps(node, &[&not_erased, &in_channel]);
 
     // The dropped channel could be restored until now.
@@ -169,9 +164,10 @@ fn nothing_is_deleted_while_a_segment_is_unreadable() {
     let node = start_node(&room.data, &files_yaml(FAST_CLEANUP));
     wait_until("a cleanup fails", || {
         let has_failed = files_status(&node).cleanup_problem.is_some();
-        file.assert_readable(&node);
+        assert_eq!(list_directory(room.data.join("files")), [file.id()]);
         has_failed
     });
+    send(get(&node, &file.url)).assert_error(503, "older messages cannot be read");
 }
 
 #[test]

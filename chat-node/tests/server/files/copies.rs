@@ -17,7 +17,7 @@ fn a_room_that_lost_its_data_or_suspends_cleanups_deletes_nothing() {
     for _ in 0..2 {
         assert_cleanup_keeps(&emptied.node, &[]);
     }
-    unshared.assert_readable(&emptied.node);
+    unshared.assert_readable(&suspended.node);
 
     suspended.reload(&yaml);
     wait_until("the resumed cleanup deletes the file", || list_directory(&storage).is_empty());
@@ -35,6 +35,9 @@ fn a_restored_room_deletes_inherited_files_only_after_adopting_them() {
         let [backups, data] = ["backups", "node"].map(|name| directory.path().join(name));
         run_command(&mut backup_command(source, &backups)).expect("a backup");
         run_command(&mut restore_command(&backups, &data, yaml)).expect("restored");
+        // The backup would otherwise retain all files.
+        fs::remove_dir_all(&backups).expect("removed");
+        super::backups::remove_reports(storage.path());
         Standalone { node: start_node(&data, yaml), data, directory }
     };
     let (original, mut ann) = Standalone::start(&yaml(""));
@@ -48,7 +51,7 @@ fn a_restored_room_deletes_inherited_files_only_after_adopting_them() {
     let confirmed_yaml = adopting(&files_status(&first_copy.node).owner_id);
     let second_copy = restore(&first_copy.node, &confirmed_yaml);
     for copy in [&first_copy, &second_copy] {
-        assert_cleanup_keeps(&copy.node, &[&shared, &shared_later]);
+        assert_cleanup_keeps_content(&copy.node, &storage, &[&shared, &shared_later]);
         assert_eq!(files_status(&copy.node).inherited, 2);
     }
 
@@ -76,24 +79,4 @@ fn another_instance_deletes_inherited_files_only_after_adopting_them() {
 
     copy.reload(&adopting_id_of(&copy.node));
     assert_cleanup_keeps(&copy.node, &[&shared]);
-}
-
-#[test]
-fn files_are_in_neither_the_log_nor_a_backup() {
-    const MARKER: &str = "start-of-the-content";
-    let storage = temp_dir();
-    let yaml = format!("listeners: {{backupsOnAdmin: true}}\n{}", directory_yaml(&storage, ""));
-    let (room, mut ann) = Standalone::start(&yaml);
-    let file = upload(&room.node, "ann", "noise", [MARKER.into(), random_bytes(MIB)].concat());
-    say(&mut ann, "#lounge", &file.url);
-    let backups = room.directory.path().join("backups");
-    let printed = run_command(&mut backup_command(&room.node, backups)).expect("a backup");
-    let backup = fs::read(printed.split(' ').nth(1).expect("a path")).expect("read");
-    assert!(backup.len() < MIB / 10, "{printed}");
-
-    room.node.kill();
-    let is_in_data =
-        |text: &str| run_command(Command::new("grep").args(["-rqF", text]).arg(&room.data)).is_ok();
-    assert!(is_in_data(&file.url), "the search misses the log");
-    assert!(!is_in_data(MARKER));
 }

@@ -126,7 +126,7 @@ pub(super) fn assert_survives_an_outage(
     room.reload(&yaml(FAST_CLEANUP));
     let download = send(get(node, &shared.url));
     download.assert_error(503, "storage is unavailable");
-    assert!(!download.text().contains(cause), "an anonymous client learns the storage's location");
+    assert!(!download.text().contains(cause), "the client learns the storage's location");
     for problem in [
         eventually("the storage check fails", || files_status(node).storage_problem),
         eventually("a cleanup fails", || files_status(node).cleanup_problem),

@@ -20,7 +20,7 @@ static CLIENT: LazyLock<Client> = LazyLock::new(|| {
     // reqwest needs a crypto provider even without TLS. The process may have installed one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = Client::builder().no_proxy().pool_max_idle_per_host(0).tls_certs_only([]);
-    builder.timeout(TIMEOUT).build().expect("a client")
+    builder.redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build().expect("a client")
 });
 
 /// Builds a request to `node`. `target` is a path, or a URL that starts with [`PUBLIC_URL`].
@@ -28,8 +28,13 @@ pub(super) fn request(node: &Node, method: Method, target: &str) -> RequestBuild
     CLIENT.request(method, format!("http://{}{}", node.web, target.trim_start_matches(PUBLIC_URL)))
 }
 
+/// Builds a download by the account `ann`.
 pub(super) fn get(node: &Node, url: &str) -> RequestBuilder {
-    request(node, Method::GET, url)
+    get_as(node, "ann", url)
+}
+
+pub(super) fn get_as(node: &Node, account: &str, url: &str) -> RequestBuilder {
+    request(node, Method::GET, url).basic_auth(account, Some(PASSWORD))
 }
 
 /// Builds the upload of a small file, without credentials.
@@ -99,6 +104,7 @@ impl Response {
 pub(super) struct UploadedFile {
     pub(super) url: String,
     pub(super) content: Vec<u8>,
+    pub(super) uploader: String,
 }
 
 impl UploadedFile {
@@ -106,9 +112,15 @@ impl UploadedFile {
         self.url.rsplit('/').nth(1).expect("an ID")
     }
 
+    /// Asserts that the uploader can read the file.
     #[track_caller]
     pub(super) fn assert_readable(&self, node: &Node) {
-        let response = send(get(node, &self.url));
+        self.assert_readable_by(node, &self.uploader);
+    }
+
+    #[track_caller]
+    pub(super) fn assert_readable_by(&self, node: &Node, account: &str) {
+        let response = send(get_as(node, account, &self.url));
         assert_eq!(response.status, 200, "{}: {}", self.url, response.text());
         assert!(response.body == self.content, "{} has the wrong content", self.url);
     }
@@ -118,7 +130,8 @@ impl UploadedFile {
 pub(super) fn upload(node: &Node, account: &str, name: &str, content: Vec<u8>) -> UploadedFile {
     let request =
         post_as(node, account).header("content-disposition", format!("attachment; filename={name}"));
-    UploadedFile { url: send_with_retries(&request.body(content.clone())).created_url(), content }
+    let url = send_with_retries(&request.body(content.clone())).created_url();
+    UploadedFile { url, content, uploader: account.to_owned() }
 }
 
 /// Uploads a file of the account `ann` whose content is its name.

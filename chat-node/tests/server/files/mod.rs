@@ -1,6 +1,8 @@
 //! File uploads. This file has the fixtures that the tests share.
 
+mod access;
 mod authentication;
+mod backups;
 mod cleanup;
 mod configuration;
 mod copies;
@@ -121,11 +123,11 @@ impl Standalone {
     }
 }
 
-/// Returns the sorted names in a directory, without the temporary objects of the storage check.
+/// Returns the sorted names in a directory, without the objects of the storage check and the retention.
 fn list_directory(directory: impl AsRef<Path>) -> Vec<String> {
     let entries = fs::read_dir(directory).expect("a directory");
     let names = entries.map(|entry| entry.expect("an entry").file_name().into_string().expect("UTF-8"));
-    let mut names: Vec<_> = names.filter(|name| !name.starts_with("probe-")).collect();
+    let mut names: Vec<_> = names.filter(|name| !name.starts_with("probe-") && name != "retention").collect();
     names.sort();
     names
 }
@@ -180,18 +182,42 @@ fn random_bytes(length: usize) -> Vec<u8> {
 }
 
 /// Waits for a complete cleanup, and asserts that the room then has exactly the files in `kept`.
+#[track_caller]
+fn assert_cleanup_keeps(node: &Node, kept: &[&UploadedFile]) {
+    wait_for_cleanup(node, kept.len());
+    for file in kept {
+        file.assert_readable(node);
+    }
+}
+
+/// Like [`assert_cleanup_keeps`], for files that cannot be downloaded because the room lacks their messages.
+#[track_caller]
+fn assert_cleanup_keeps_content(node: &Node, storage: impl AsRef<Path>, kept: &[&UploadedFile]) {
+    wait_for_cleanup(node, kept.len());
+    for file in kept {
+        let directory = storage.as_ref().join(file.id());
+        assert!(directory.join("info.json").exists(), "{} is deleted", file.url);
+        assert_eq!(fs::read(directory.join("0")).expect("the first part"), file.content);
+    }
+}
+
+/// Waits until a complete cleanup has left at most `max_files` files.
 ///
 /// The deletion of an unshared canary file proves that a cleanup has examined all older files.
 #[track_caller]
-fn assert_cleanup_keeps(node: &Node, kept: &[&UploadedFile]) {
+fn wait_for_cleanup(node: &Node, max_files: usize) {
     // A cleanup aborts an upload that takes longer than the interval.
     let canary = eventually("the canary is uploaded", || {
         let response = send(post_as(node, "ann").body("canary"));
         (![400, 503].contains(&response.status)).then(|| response.created_url())
     });
-    wait_until("the canary is deleted", || send(request(node, Method::HEAD, &canary)).status == 404);
-    wait_until("all unused files are deleted", || files_status(node).count <= kept.len() as u64);
-    for file in kept {
-        file.assert_readable(node);
+    wait_until("the canary is deleted", || send(get(node, &canary)).status == 404);
+    wait_until("all unused files are deleted", || files_status(node).count <= max_files as u64);
+}
+
+/// Sends enough messages to `channel` to move the earlier messages of its shard into a segment.
+fn fill_segment(client: &mut Client, channel: &str) {
+    for n in 0..100 {
+        say(client, channel, &format!("{n:0>300}"));
     }
 }

@@ -62,7 +62,7 @@ impl Bucket {
                 object.location.as_ref().strip_prefix(&format!("{PREFIX}/")).expect("the room's prefix");
             Some(key.split_once('/')?.0.to_owned())
         });
-        ids.collect()
+        ids.filter(|id| id != "retention").collect()
     }
 }
 

@@ -5,7 +5,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use super::*;
 
 #[test]
-fn a_file_is_uploaded_by_post_or_put_and_read_without_credentials() {
+fn a_file_is_uploaded_by_post_or_put_and_read_by_its_uploader() {
     let (room, _ann) = Standalone::start(&files_yaml(""));
     let node = &room.node;
     let options = send(request(node, Method::OPTIONS, "/files"));
@@ -19,12 +19,12 @@ fn a_file_is_uploaded_by_post_or_put_and_read_without_credentials() {
     let put = request(node, Method::PUT, "/files/dump.bin").basic_auth("ann", Some(PASSWORD));
     let url = send(put.body(chunked(&file.content))).created_url();
     assert!(url.ends_with("/dump.bin"), "{url}");
-    let second = UploadedFile { url, content: file.content.clone() };
+    let second = UploadedFile { url, content: file.content.clone(), uploader: "ann".to_owned() };
     second.assert_readable(node);
     let differing_digits = file.id().chars().zip(second.id().chars()).filter(|(a, b)| a != b).count();
     assert!(differing_digits >= 16, "{} can be guessed from {}", second.url, file.url);
 
-    let head = send(request(node, Method::HEAD, &file.url));
+    let head = send(request(node, Method::HEAD, &file.url).basic_auth("ann", Some(PASSWORD)));
     assert_eq!((head.status, head.header("content-length")), (200, "2097153"));
     assert_eq!(send(get(node, &file.url).header("if-none-match", head.header("etag"))).status, 304);
     assert_eq!(send(get(node, &second.url).header("if-none-match", head.header("etag"))).status, 200);

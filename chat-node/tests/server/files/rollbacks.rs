@@ -15,7 +15,7 @@ fn a_file_whose_message_was_rolled_back_is_deleted_only_after_a_confirmation() {
     redact(&mut ann, "#lounge", &msgid);
     let room = share_and_roll_back(room, storage.path(), &first);
     room.reload(&directory_yaml(&storage, FAST_CLEANUP));
-    assert_cleanup_keeps(&room.node, &[&first]);
+    assert_cleanup_keeps_content(&room.node, &storage, &[&first]);
     let first_confirmation = suggested_setting(&room.node);
 
     // The confirmation for one rollback must have no effect on the files of the next rollback.
@@ -23,7 +23,7 @@ fn a_file_whose_message_was_rolled_back_is_deleted_only_after_a_confirmation() {
     let second = upload_note(&room.node, "second");
     let room = share_and_roll_back(room, storage.path(), &second);
     room.reload(&directory_yaml(&storage, &format!("{FAST_CLEANUP}, {first_confirmation}")));
-    assert_cleanup_keeps(&room.node, &[&second]);
+    assert_cleanup_keeps_content(&room.node, &storage, &[&second]);
 
     room.reload(&directory_yaml(&storage, &format!("{FAST_CLEANUP}, {}", suggested_setting(&room.node))));
     wait_until("the confirmed files are deleted", || list_directory(&storage).is_empty());
@@ -49,7 +49,7 @@ fn a_file_that_is_shared_while_the_storage_is_unavailable_is_protected_afterward
         wait_for_stored_claim(&storage, &file);
     });
     room.reload(&directory_yaml(&storage, FAST_CLEANUP));
-    assert_cleanup_keeps(&room.node, &[&file]);
+    assert_cleanup_keeps_content(&room.node, &storage, &[&file]);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_file_is_retained_while_its_stored_claim_is_damaged() {
     let claim = storage.path().join(file.id()).join(&name);
     fs::write(&claim, "").expect("written");
     room.reload(&directory_yaml(&storage, FAST_CLEANUP));
-    assert_cleanup_keeps(&room.node, &[&file]);
+    assert_cleanup_keeps_content(&room.node, &storage, &[&file]);
     wait_until("the status reports the damage", || {
         files_status(&room.node).cleanup_problem.is_some_and(|problem| problem.contains(&name))
     });
@@ -97,7 +97,7 @@ fn share(node: &Node, file: &UploadedFile) {
     say(&mut ann, "#files", &file.url);
 }
 
-fn wait_for_stored_claim(storage: &Path, file: &UploadedFile) {
+pub(super) fn wait_for_stored_claim(storage: &Path, file: &UploadedFile) {
     // The name of an unfinished object contains a `#`.
     let is_claim = |name: &String| name.starts_with("claim-") && !name.contains('#');
     wait_until("the claim is stored", || list_directory(storage.join(file.id())).iter().any(is_claim));

@@ -22,7 +22,7 @@ pub(super) struct ResumableClient {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Session {
     pub(super) nick: String,
-    token: String,
+    pub(super) token: String,
     /// Latest position seen in each stream, keyed by the part of the msgid before the position.
     seen: BTreeMap<String, u64>,
 }

@@ -9,8 +9,7 @@ use tempfile::TempDir;
 use super::{
     files,
     members::{PASSWORD, connect_with_new_account},
-    resumable_client::ResumableClient,
-    scenario::READER_CAPABILITIES,
+    resumable_client::{RESUMABLE, ResumableClient},
 };
 use crate::node::{Node, raw_http_request, temp_dir, wait_until};
 
@@ -131,14 +130,17 @@ pub(super) fn upload_and_wait_for_cleanup(node: &Node, account: &str) -> String 
 /// A room that was restored must treat the files as inherited. Any other room must still own them.
 pub(super) fn check(node: &Node, days: u32, is_restored: bool) {
     wait_for_storage(node);
-    let mut reader = ResumableClient::register(node.irc, "downloader", READER_CAPABILITIES);
+    let mut reader = ResumableClient::register(node.irc, "downloader", RESUMABLE);
     reader.run(["JOIN #uploads"]);
     let urls = reader.history("#uploads");
     assert_eq!(urls.len(), days as usize, "{urls:?}");
     let mut counted_bytes = 0;
     for (url, upload) in urls.iter().zip((1..).map(upload_of)) {
         let path = url.strip_prefix(PUBLIC_URL).expect("a link to a file");
-        let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nAuthorization: Chatroom-Session {}\r\n\r\n",
+            reader.session().token
+        );
         let (status, head, body) = raw_http_request(node.web, &request);
         assert_eq!(status, 200, "{url}: {body}");
         assert!(body == upload.content, "{url} has the wrong content");

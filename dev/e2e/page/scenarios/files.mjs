@@ -6,7 +6,7 @@ import fs from 'node:fs';
 import http from 'node:http';
 
 import { register } from '../account.mjs';
-import { createFile, dropFiles, enableFiles, hasAttachments, hasImages, paste, pickFiles } from '../files.mjs';
+import { createFile, dropFiles, enableFiles, fetchAs, hasAttachments, hasImages, paste, pickFiles } from '../files.mjs';
 import { becomes, hasDraft, reads } from '../messages.mjs';
 import { review } from '../review.mjs';
 import { until } from '../wait.mjs';
@@ -30,7 +30,7 @@ export async function play(world) {
   await bert.page.ask(recordRowHeights);
   const url = await sendWhileUploading(world, anna, irc);
   irc.send(`PRIVMSG ${CHANNEL} :${url.split('#')[0]} ${world.node.address}${MISSING_PATH}`);
-  await reads(bert, '.file[data-status="deleted"]', 'gone.png File deleted');
+  await reads(bert, '.file[data-status="deleted"]', 'gone.png Deleted or private');
   await hasImages(bert, 2);
   await shareActiveContent(world, anna, bert);
   const heights = await bert.page.ask(() => [...window.rowHeights].map(([row, first]) => row.offsetHeight - first));
@@ -151,7 +151,7 @@ async function pasteText(anna, irc) {
   await hasDraft(anna, 'cell');
   await anna.page.press('Enter');
   const [url] = (await irc.hears(/pasted-text\.txt$/)).match(/http\S+/);
-  assert.equal(await (await fetch(url)).text(), log);
+  assert.equal(await (await fetchAs('anna', url)).text(), log);
 }
 
 async function recoverFromFailures(world, anna) {

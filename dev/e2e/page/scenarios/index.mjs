@@ -15,6 +15,7 @@ import * as corrections from './corrections.mjs';
 import * as displayNames from './display-names.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
+import * as fileAccess from './file-access.mjs';
 import * as files from './files.mjs';
 import * as photos from './photos.mjs';
 import * as history from './history.mjs';
@@ -116,6 +117,7 @@ export const scenarios = [
   overnight,
   longMessages,
   files,
+  fileAccess,
   photos,
   search,
   markup,

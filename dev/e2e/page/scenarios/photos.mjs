@@ -7,7 +7,7 @@ import path from 'node:path';
 
 import { LOCATION, withJpegMetadata, withPngMetadata } from '../../../../chat-node/web/tests/sample-images.js';
 import { register } from '../account.mjs';
-import { createFile, dropFiles, enableFiles, hasAttachments, hasImages, paste, pickFiles } from '../files.mjs';
+import { createFile, dropFiles, enableFiles, fetchAs, hasAttachments, hasImages, paste, pickFiles } from '../files.mjs';
 import { declareHook, postAlert } from '../hook.mjs';
 import { becomes, push, reads } from '../messages.mjs';
 import { review } from '../review.mjs';
@@ -54,7 +54,7 @@ async function sendAfterCleanup(world, anna, bert) {
   await paste(anna, { chart: 'Disk' });
   await hasAttachments(anna, 'uploaded');
   const url = await anna.page.until('the thumbnail exists', () => document.querySelector('.thumbnail img')?.src);
-  await until('the file is deleted', async () => (await fetch(url, { method: 'HEAD' })).status === 404);
+  await until('the file is deleted', async () => (await fetchAs('anna', url, 'HEAD')).status === 404);
   await push(anna, '#send');
   for (const person of [anna, bert]) await hasImages(person, 1);
   await anna.allAcknowledged();
@@ -136,7 +136,7 @@ async function chooseOriginal(world, anna) {
 }
 
 async function download(url) {
-  return Buffer.from(await (await fetch(url)).arrayBuffer());
+  return Buffer.from(await (await fetchAs('anna', url)).arrayBuffer());
 }
 
 /** Returns how many of the server's stored files contain the location. */

@@ -93,7 +93,7 @@ async fn upload(room: Room<'_>, pod: &Value) -> Result<String> {
 }
 
 async fn check_download(room: Room<'_>, pod: &Value, path: &str) -> Result<()> {
-    let response = curl(room, pod, path, &[]).await?;
+    let response = curl(room, pod, path, &["--user", &format!("ann:{PASSWORD}")]).await?;
     ensure!(response == CONTENTS, "{path} contains {response:?}");
     Ok(())
 }

@@ -33,6 +33,9 @@ pub(super) struct BackupOutcome {
     /// Details of the stored backup. `None` if the command did not wait for the Job.
     #[serde(flatten)]
     stored: Option<StoredBackup>,
+    /// Where the room's uploaded files are, which the backup does not contain.
+    #[serde(rename = "omittedFiles", skip_serializing_if = "Option::is_none")]
+    omitted_files: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -57,16 +60,20 @@ impl CommandOutput for BackupOutcome {
         let gaps = gaps
             .as_ref()
             .map(|gaps| format!("It is incomplete, because history is damaged: it lacks {gaps}"));
+        let omitted = (self.omitted_files.as_ref())
+            .map(|storage| format!("It does not contain the uploaded files, which are in {storage}"));
         [format!("Backup {name} is stored ({})", format_size(*bytes))]
             .into_iter()
             .chain(gaps)
+            .chain(omitted)
             .chain(warning)
             .collect()
     }
 }
 
 pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOutcome> {
-    let job = job_from_cron_job(&wait_for_cron_job(cluster, &options.room).await?);
+    let mut room = Room::get(cluster, &options.room).await?;
+    let job = job_from_cron_job(&wait_for_cron_job(cluster, &options.room, &mut room).await?);
     let job = cluster.request("create the Job", cluster.api().create(&post_params(), &job)).await?;
     let deadline = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
     let default_timeout =
@@ -80,20 +87,29 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOu
         namespace: cluster.namespace.clone(),
         job: job.name_any(),
         stored,
+        omitted_files: describe_file_storage(&room.spec()["files"]),
     })
+}
+
+/// Returns the bucket or PVC in `spec.files`, or `None` if files are off.
+fn describe_file_storage(files: &serde_json::Value) -> Option<String> {
+    if let Some(claim) = files["volume"]["claimName"].as_str() {
+        return Some(format!("PersistentVolumeClaim {claim}"));
+    }
+    let s3 = &files["s3"];
+    Some(format!("s3://{}/{}", s3["bucket"].as_str()?, s3["prefix"].as_str().unwrap_or_default()))
 }
 
 /// Returns the room's backup CronJob, after waiting for the operator to apply the latest spec.
 ///
 /// The wait matters because users often take a backup right after correcting the spec.
-async fn wait_for_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
-    let mut room = Room::get(cluster, name).await?;
+async fn wait_for_cron_job(cluster: &Cluster, name: &str, room: &mut Room) -> Result<CronJob> {
     ensure!(
         room.spec()["backup"].is_object(),
         "ChatRoom {name} has no backup location: set spec.backup.to (see `kubectl explain chatroom.spec.backup.to`)"
     );
     let observed = wait::poll_until_done(OBSERVE_TIMEOUT, async || {
-        room = Room::get(cluster, name).await?;
+        *room = Room::get(cluster, name).await?;
         let waiting = || Progress::Pending("waiting for the operator to apply the latest spec".into());
         Ok(if room.is_generation_observed() { Progress::Done(()) } else { waiting() })
     })
@@ -109,7 +125,9 @@ async fn wait_for_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     };
     let Some(cron_job) = cluster.get(&names::backup(name)).await?.filter(is_own) else {
         let backed_up = condition_types::find(&room.status.conditions, condition_types::BACKED_UP);
-        let why = not_applied.or_else(|| Some(backed_up?.message.clone())).unwrap_or(room.status.message);
+        let why = not_applied
+            .or_else(|| Some(backed_up?.message.clone()))
+            .unwrap_or_else(|| room.status.message.clone());
         bail!("the operator has not created the backup CronJob {}: {why}", names::backup(name));
     };
     ensure!(

@@ -175,10 +175,13 @@ fn availability_on_nodes(
     };
     let limit = &files.max_total_size;
     let detail = if history_size::parse(limit).is_ok_and(|limit| bytes >= limit * LOW_SPACE_PERCENT / 100) {
-        let message = format!(
+        let mut message = format!(
             "files use at least {LOW_SPACE_PERCENT}% of {limit}, and uploads that do not fit are rejected: raise \
              spec.files.maxTotalSize, or delete messages that share files"
         );
+        if let Some(retained) = reports().find_map(|(_, report)| report.retained_for_backups.as_ref()) {
+            message += &format!(". The size includes deleted files: {retained}");
+        }
         ReasonAndMessage::new(condition_types::FILE_SPACE_LOW, message)
     } else {
         ReasonAndMessage::new(condition_types::FILE_STORAGE_USABLE, format!("files are stored in {storage}"))

@@ -104,8 +104,10 @@ impl<'a> Forum<'a> {
 
         let mut owner = sign_in(self.irc, ACCOUNT, PASSWORD).await?.context("the account is lost")?;
         owner.send("QUIT").await?;
-        let download = http::get(self.web, &self.file_path).await?;
-        ensure!(download.body == FILE_CONTENTS, "the file is lost: {download:?}");
+        let request =
+            http::client_builder(WAIT_TIMEOUT).build()?.get(format!("http://{}{}", self.web, self.file_path));
+        let download = request.basic_auth(ACCOUNT, Some(PASSWORD)).send().await?.text().await?;
+        ensure!(download == FILE_CONTENTS, "the file is lost: {download:?}");
         Ok(count)
     }
 

@@ -184,6 +184,26 @@ fn condition_follows_the_nodes_and_ignores_uploads() {
 }
 
 #[test]
+fn low_space_is_explained_by_the_backups_that_retain_files() {
+    let mut model = with_files(serving(), in_bucket());
+    report(&mut model, |files| {
+        files.bytes = 90 * MIB;
+        files.retained_for_backups = Some("the backups in s3://old".into());
+    });
+    assert_condition(&model, FILES_AVAILABLE, "True FileSpaceLow", "the backups in s3://old");
+}
+
+#[test]
+fn public_links_are_configured_only_on_request() {
+    let mut model = with_files(serving(), in_bucket());
+    for (setting, expected) in [(None, json!(null)), (Some(true), json!(true)), (Some(false), json!(null))] {
+        model.edit(|spec| spec.files.as_mut().unwrap().public_links = setting);
+        model.settle();
+        assert_eq!(json!(deployed_config(&model))["publicLinks"], expected);
+    }
+}
+
+#[test]
 fn failed_cleanup_and_inherited_files_are_reported() {
     let mut model = with_files(serving(), in_bucket());
     report(&mut model, |files| files.cleanup_problem = Some("access denied".into()));

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use chat_session::{
-    HttpCredentials, PushAddressees, PushMessage, RecipientScan, ScanStage, Worker, derive_password_keys,
+    FileOperation, HttpCredentials, PushAddressees, PushMessage, RecipientScan, ScanStage, Worker,
+    derive_password_keys, hash_token,
 };
 
 use crate::{
@@ -27,8 +28,10 @@ impl Run {
         let valid = model.accounts_with_valid_password();
         for name in model.accounts.values().filter(|account| account.has_password).map(|account| account.name)
         {
-            let (salt, iterations) =
-                room.worker.http_password_parameters(&host, name, room.now).unwrap_or(([0; 16], 1));
+            let (salt, iterations) = room
+                .worker
+                .http_password_parameters(FileOperation::Upload, &host, name, room.now)
+                .unwrap_or(([0; 16], 1));
             let keys = derive_password_keys(&secrets.password(name), salt, iterations);
             let credentials = HttpCredentials::Password { account: name.into(), keys };
             attempts.push((format!("the password of {name}"), credentials, valid.contains(name)));
@@ -45,6 +48,14 @@ impl Run {
         for (device, token) in &secrets.resume_tokens {
             let is_valid =
                 model.sessions.contains_key(device) && model.is_admitted(model.presence_of(*device).user);
+            let may_download =
+                model.sessions.contains_key(device) && model.may_stay(model.presence_of(*device));
+            let reader = room.worker.reader_of_session(&host, &hash_token(token), room.now);
+            require(
+                reader.is_ok() == may_download,
+                "a session downloads files only while it is admitted",
+                || format!("the resume token of {device:?} gave {reader:?}"),
+            )?;
             attempts.push((
                 format!("the resume token of {device:?}"),
                 HttpCredentials::ResumeToken(token.clone()),
@@ -52,7 +63,7 @@ impl Run {
             ));
         }
         attempts.into_iter().try_for_each(|(description, credentials, is_valid)| {
-            let result = room.worker.authenticate_http(&host, &credentials, room.now);
+            let result = room.worker.authenticate_http(FileOperation::Upload, &host, &credentials, room.now);
             require(
                 result.is_ok() == is_valid,
                 "HTTP accepts the credentials that sign in, and no others",

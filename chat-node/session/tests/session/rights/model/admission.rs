@@ -46,7 +46,7 @@ impl Model {
         self.suspended.contains(name) || self.banned.contains(name)
     }
 
-    pub(super) fn may_stay(&self, presence: Presence) -> bool {
+    pub(crate) fn may_stay(&self, presence: Presence) -> bool {
         if presence.user != presence.guest {
             return self.is_admitted(presence.user);
         }

@@ -2,6 +2,9 @@
 - sample: crd.yaml
   finding: 'v1alpha1 spec.mode.stateless.store.managed.retain: default "Delete" changed to "Retain"'
   upgradeStep: "To have the store deleted with the room, set `retain: Delete`."
+- sample: crd.yaml
+  finding: 'v1alpha1 the document: new validation rule: !has(self.spec.mode.stateless) || !has(oldSelf.spec.mode.stateless) || !has(self.spec.mode.stateless.store.managed) || !has(oldSelf.spec.mode.stateless.store.managed) || self.spec.mode.stateless.store.managed.size == oldSelf.spec.mode.stateless.store.managed.size || !isQuantity(self.spec.mode.stateless.store.managed.size) || quantity(self.spec.mode.stateless.store.managed.size).compareTo(quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateless.store.managed.size)) >= 0 (managed.size cannot be smaller than the existing volume (status.volumeSize): set a larger size, or follow docs/data/change-mode.md)'
+  reason: the rule applies only to a change of the size, which was immutable
 - sample: conditions-and-events.txt
   finding: "EarlierDataUnused: removed"
   upgradeStep: change alerts on it to the reason `IdentityAmbiguous` of `Stalled`.

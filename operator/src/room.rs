@@ -119,6 +119,12 @@ impl Room {
         }
     }
 
+    /// Returns the size of the nodes' volumes or of the managed store's volume, and the field that sets it.
+    pub fn volume_size(&self) -> Option<(&Quantity, &'static str)> {
+        let of_nodes = self.volume().map(|volume| (&volume.size, "spec.mode.stateful.storage.size"));
+        of_nodes.or_else(|| Some((&self.managed_store()?.size, "spec.mode.stateless.store.managed.size")))
+    }
+
     /// Returns the nodes' volume settings, or `None` for a stateless room.
     pub fn volume(&self) -> Option<&Volume> {
         match &self.mode {

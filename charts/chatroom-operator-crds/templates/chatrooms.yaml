@@ -1815,14 +1815,14 @@ spec:
                                 type: string
                               size:
                                 default: 1Gi
-                                description: Size of the store's volume, such as 1Gi. Immutable.
+                                description: |-
+                                  Size of the store's volume, such as 1Gi. The store holds up to a third of it, because it rewrites its file. The
+                                  size can be increased if the StorageClass allows volume expansion.
                                 maxLength: 32
                                 type: string
                                 x-kubernetes-validations:
                                 - message: must be a size of at least 16Mi, such as 1Gi
                                   rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
-                                - message: "the size of a managed store is immutable: revert the change, or follow docs/data/change-mode.md"
-                                  rule: self == oldSelf
                             type: object
                             x-kubernetes-validations:
                             - message: "className is immutable: revert the change, or follow docs/data/change-mode.md"
@@ -3225,6 +3225,7 @@ spec:
                   Hibernated is present with `spec.hibernated`, and replaces Ready once it is true.
                   
                   These conditions are present only while true: Reconciling, Stalled, RedundancyLost, ScalingLimited, FailoverLimited,
+                  StoragePressure, MemoryPressure,
                   MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
                   CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
                   VolumesKept, FileCleanupBlocked and DataLost.
@@ -3303,11 +3304,11 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r6b6aad5c:
+                  r7f8c1d3c:
                     default: true
                     description: Always true.
                     type: boolean
-                  r7f8c1d3c:
+                  r9801931f:
                     default: true
                     description: Always true.
                     type: boolean
@@ -3921,6 +3922,22 @@ spec:
                 default: ""
                 description: Label selector of the nodes' pods (for autoscalers).
                 type: string
+              storage:
+                description: Usage of the store, or of the fullest volume, as last reported by the nodes.
+                properties:
+                  capacity:
+                    description: >-
+                      The most that the volume or store can hold. Absent if a store has no limit or
+                      does not report it, like PostgreSQL.
+                    type: string
+                  used:
+                    description: |-
+                      Size of the log, its snapshots and the compressed history, such as 120Mi. In a store, the data of other rooms may
+                      count too.
+                    type: string
+                required:
+                - used
+                type: object
               summary:
                 default: ""
                 description: |-
@@ -3936,8 +3953,8 @@ spec:
                 description: Version of the nodes. Lists several versions if the nodes differ.
                 type: string
               volumeSize:
-                description: >-
-                  Minimum allowed value of `spec.mode.stateful.storage.size`, determined by the
+                description: |-
+                  Minimum allowed value of `spec.mode.stateful.storage.size` or of a managed store's `size`, determined by the
                   existing volumes.
                 type: string
             type: object
@@ -3955,6 +3972,9 @@ spec:
         - fieldPath: .spec.mode.stateful.storage.size
           message: "storage.size cannot be smaller than the existing volumes (status.volumeSize): set a larger size, or follow docs/data/change-mode.md"
           rule: "!has(self.spec.mode.stateful) || !has(oldSelf.spec.mode.stateful) || self.spec.mode.stateful.storage.size == oldSelf.spec.mode.stateful.storage.size || !isQuantity(self.spec.mode.stateful.storage.size) || quantity(self.spec.mode.stateful.storage.size).compareTo(quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateful.storage.size)) >= 0"
+        - fieldPath: .spec.mode.stateless.store.managed.size
+          message: "managed.size cannot be smaller than the existing volume (status.volumeSize): set a larger size, or follow docs/data/change-mode.md"
+          rule: "!has(self.spec.mode.stateless) || !has(oldSelf.spec.mode.stateless) || !has(self.spec.mode.stateless.store.managed) || !has(oldSelf.spec.mode.stateless.store.managed) || self.spec.mode.stateless.store.managed.size == oldSelf.spec.mode.stateless.store.managed.size || !isQuantity(self.spec.mode.stateless.store.managed.size) || quantity(self.spec.mode.stateless.store.managed.size).compareTo(quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateless.store.managed.size)) >= 0"
     served: true
     storage: true
     subresources:

@@ -14,6 +14,27 @@ groups:
             message of `kubectl --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}` names the
             cause, such as a full volume, a store that does not answer, or nodes that are down.
 
+      - alert: ChatRoomStorageLow
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="StoragePressure"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Room {{ $labels.chatroom }} is running out of storage
+          description: >-
+            A volume or the store of {{ $labels.namespace }}/{{ $labels.chatroom }} is full or nearly full, and a full room
+            rejects new messages. The condition StoragePressure says what to change: `kubectl --namespace
+            {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
+
+      - alert: ChatRoomMemoryLow
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="MemoryPressure"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Room {{ $labels.chatroom }} is running out of memory
+          description: >-
+            A node of {{ $labels.namespace }}/{{ $labels.chatroom }} needs most of its memory limit, and a full room rejects
+            new data. Raise spec.node.resources.limits.memory.
+
       - alert: ChatRoomDataLost
         expr: max by (namespace, chatroom) (chatroom_operator_room_data_lost) > 0
         labels: {severity: critical}

@@ -246,6 +246,24 @@ tests:
           - {labels: '{alertname="ChatRoomHistoryTrimmed", chatroom="forum"}', value: 1}
           - {labels: '{alertname="ChatRoomAccountsInvalid", chatroom="forum"}', value: 1}
 
+  - name: rooms that run out of storage or memory, unlike a room with a brief peak
+    interval: 1m
+    input_series:
+      - series: chatroom_operator_leader{namespace="system", pod="a"}
+        values: 1x60
+      - series: chatroom_operator_room_condition{namespace="team", chatroom="attic", type="StoragePressure"}
+        values: 1x60
+      - series: chatroom_operator_room_condition{namespace="team", chatroom="forum", type="MemoryPressure"}
+        values: 1x60
+      - series: chatroom_operator_room_condition{namespace="team", chatroom="plaza", type="MemoryPressure"}
+        values: 1x2 stale
+    promql_expr_test:
+      - expr: count by (alertname, chatroom) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ChatRoomStorageLow", chatroom="attic"}', value: 1}
+          - {labels: '{alertname="ChatRoomMemoryLow", chatroom="forum"}', value: 1}
+
   - name: a room that stays below its tolerance, unlike a room whose voters were spread again
     interval: 1m
     input_series:

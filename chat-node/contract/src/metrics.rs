@@ -47,6 +47,10 @@ pub const HISTORY_SLOWED_MESSAGES: &str = "chat_history_slowed_messages";
 pub const HISTORY_STORED_BYTES: &str = "chat_history_stored_bytes";
 /// Gauge of the number of history chunks that the node cannot read.
 pub const HISTORY_DAMAGED_CHUNKS: &str = "chat_history_damaged_chunks";
+/// Gauge of the used space on the disk or in the store that holds the log, in bytes.
+pub const STORAGE_USED_BYTES: &str = "chat_storage_used_bytes";
+/// Gauge of the capacity of that disk or store, in bytes. Absent if the capacity is unknown.
+pub const STORAGE_CAPACITY_BYTES: &str = "chat_storage_capacity_bytes";
 /// Gauge that is 1 while the node rejects writes, and 0 otherwise.
 pub const READ_ONLY: &str = "chat_read_only";
 /// Gauge of the expiry time of the certificate in use, in Unix seconds. Labeled by `listener` (`ircs`, `webs`

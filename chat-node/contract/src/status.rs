@@ -13,11 +13,16 @@ use crate::{
     hooks::HookProblem,
     log_archive::ArchiverStatus,
     split_history::{StoredHistory, format_shards},
+    storage::SpaceStatus,
 };
 
 /// The [`NodeStatus::reason`] of a node that is read-only solely because it is out of memory.
 pub const OUT_OF_MEMORY_REASON: &str =
     "this node is out of memory: an administrator should raise its memory limit";
+
+/// The [`NodeStatus::reason`] of a node that rejects only new messages, because the room's storage is nearly used up.
+pub const STORAGE_FULL_REASON: &str =
+    "the room's store or disk is full: an administrator should add space, or set a history limit";
 
 /// Path of the liveness probe. Responds with 200 while the node's event loops and storage thread are running,
 /// regardless of quorum.
@@ -204,6 +209,14 @@ pub struct NodeStatus {
     /// node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySize>,
+    /// Usage of the disk or store that holds the log. If a store reports nothing, this is the compressed size of the
+    /// history. `None` until the log is open, or if the node does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<SpaceStatus>,
+    /// Usage of the node's memory limit, including the reserve for snapshots. `None` if there is no limit, or if the
+    /// node does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory: Option<SpaceStatus>,
     /// The chunks of history that this node has found to be damaged. At most
     /// [`MAX_LISTED_DAMAGED_CHUNKS`](crate::damage::MAX_LISTED_DAMAGED_CHUNKS) are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -230,6 +230,8 @@ features! {
     ChannelAdoption = 9,
     /// A dropped channel [can be restored](../chat/chatting.md#delete-or-rename-a-channel) during the grace period.
     RestorableChannels = 9,
+    /// The members of a stateful room agree on whether [its volumes are full](../data/full-room.md#one-full-member).
+    StorageShortages = 9,
 }
 
 #[cfg(test)]

@@ -16,6 +16,10 @@ const MAX_FAN_IN: usize = 8;
 ///
 /// Compaction needs enough free space to write one segment of this size.
 const SEGMENT_SIZE_DIVISOR: u64 = 32;
+/// Maximum segment size as a fraction of the capacity of the disk or store: 128 means 1/128.
+///
+/// Deleting messages from a segment needs space for a second copy. A full room keeps 1/16 of the capacity free.
+const CAPACITY_DIVISOR: u64 = 128;
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 
 /// Minimum size of a merged segment, as a percentage of the largest of its `MAX_FAN_IN` inputs.
@@ -110,6 +114,7 @@ pub(crate) fn due_compactions(
     retention: &Retention,
     options: SegmentOptions,
     recent_bytes: u64,
+    capacity_bytes: u64,
 ) -> Vec<DueCompaction> {
     let rewrites = |purpose, is_due: &dyn Fn(&Segment) -> bool| {
         let found = (0..segments.len()).filter(|at| is_due(&segments[*at]));
@@ -124,7 +129,7 @@ pub(crate) fn due_compactions(
 
     // Second, merge adjacent segments. Merges must not wait behind purges, which can take hours in total.
     let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
-    let max_bytes = max_segment_bytes(retention, options);
+    let max_bytes = max_segment_bytes(retention, options, capacity_bytes);
     compactions.extend(
         size_tiered_merges(&sizes, max_bytes, options.small_segment_bytes, recent_bytes / 2)
             .map(|segments| DueCompaction { segments, purpose: Purpose::Merge }),
@@ -144,8 +149,10 @@ pub(crate) fn due_compactions(
 }
 
 /// Returns the maximum size of a segment that a merge may produce.
-pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) -> u64 {
-    (retention.max_bytes / SEGMENT_SIZE_DIVISOR).clamp(options.inline_compaction_bytes, MAX_SEGMENT_BYTES)
+pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions, capacity_bytes: u64) -> u64 {
+    (retention.max_bytes / SEGMENT_SIZE_DIVISOR)
+        .min(capacity_bytes / CAPACITY_DIVISOR)
+        .clamp(options.inline_compaction_bytes, MAX_SEGMENT_BYTES)
 }
 
 /// Returns the time since removed messages were last filtered out of a segment.

@@ -159,7 +159,7 @@ pub enum Delivery {
 pub enum RejectReason {
     #[error("the disk is full: free some space, or give the node a larger volume")]
     DiskFull,
-    #[error("the store of this room is full: give it more memory, or keep less history")]
+    #[error("the store of this room is full: give it more space")]
     StoreFull,
     #[error("the store of this room cannot write to its disk: see the store's log")]
     StoreBroken,
@@ -222,9 +222,6 @@ pub struct LogStatus {
     /// The shard that needs a snapshot before the oldest log file can be removed, if any.
     pub compaction_blocked_by: Option<ShardId>,
     pub read_only: Option<RejectReason>,
-    /// Whether the disk is nearly full. Reported only by log implementations for which a full disk blocks all
-    /// writes.
-    pub is_short_of_space: bool,
     pub leadership: Leadership,
     /// Start time of the disk operation in progress, in milliseconds on the monotonic clock. `None` if no
     /// operation is in progress.

@@ -190,15 +190,11 @@ impl Store for RaftStore {
     }
 
     fn storage_usage(&self) -> Option<StorageUsage> {
-        self.node.snapshots.measure_usage(self.node.disk_health.unused_wal_bytes()).ok()
+        self.node.snapshots.measure_usage(self.node.disk_health.unfilled_wal_bytes()).ok()
     }
 
     fn disk_usage_bytes(&self) -> u64 {
         self.node.disk_health.wal_bytes()
-    }
-
-    fn is_short_of_space(&self) -> bool {
-        self.node.disk_health.is_short_of_space()
     }
 
     fn disk_busy_since_ms(&self) -> Option<u64> {

@@ -10,6 +10,7 @@ use contract::metrics::{
     HISTORY_SLOWED_MESSAGES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES,
     LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES, PUSH_NOTIFICATIONS, PUSH_RETRIES, PUSH_SKIPPED_EVENTS,
     QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
+    STORAGE_CAPACITY_BYTES, STORAGE_USED_BYTES,
 };
 use prometheus_client::{
     collector::Collector,
@@ -307,7 +308,7 @@ impl NodeCollector {
         )
     }
 
-    /// Encodes each shard's latest event position, the size of the write-ahead log, and the read-only flag.
+    /// Encodes each shard's latest event position, the sizes of the log and its storage, and the read-only flag.
     fn encode_log(&self, encoder: &mut DescriptorEncoder<'_>, log: &LogStatus) -> fmt::Result {
         let shared_state = &self.0;
         if let Some(archiver) = shared_state.archive_feed.archiver_status() {
@@ -330,6 +331,23 @@ impl NodeCollector {
             (LOG_BYTES, "Size of the write-ahead log on disk", MetricType::Gauge),
             &ConstGauge::new(i64::try_from(log.bytes).unwrap_or(i64::MAX)),
         )?;
+        let storage = shared_state.storage_status();
+        for (name, help, bytes) in [
+            (
+                STORAGE_USED_BYTES,
+                "Used space on the disk or in the store",
+                storage.map(|storage| storage.used_bytes),
+            ),
+            (
+                STORAGE_CAPACITY_BYTES,
+                "Capacity of the disk or store",
+                storage.and_then(|storage| storage.capacity_bytes),
+            ),
+        ] {
+            let Some(bytes) = bytes else { continue };
+            let gauge = ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX));
+            encode_single(encoder, (name, help, MetricType::Gauge), &gauge)?;
+        }
         encode_single(
             encoder,
             (READ_ONLY, "1 while the node rejects writes", MetricType::Gauge),

@@ -18,6 +18,7 @@ use contract::{
     config::{LogConfig, NodeConfig},
     files::FilesStatus,
     status::{NodeState, NodeStatus, ShardStatus},
+    storage::{SpaceLevel, SpaceStatus},
 };
 use tokio::sync::watch;
 
@@ -93,12 +94,19 @@ pub(crate) struct PublishedStatus {
 struct PhaseAndSummary {
     phase: Phase,
     summary: StateSummary,
+    storage: Option<SpaceStatus>,
+    memory: Option<SpaceStatus>,
 }
 
 impl PublishedStatus {
     pub(crate) fn new() -> Self {
         Self {
-            state: Mutex::new(PhaseAndSummary { phase: Phase::Recovering, summary: StateSummary::default() }),
+            state: Mutex::new(PhaseAndSummary {
+                phase: Phase::Recovering,
+                summary: StateSummary::default(),
+                storage: None,
+                memory: None,
+            }),
             stall: watch::Sender::new(None),
             changes: watch::Sender::new(0),
             hibernation_expected_until_ms: AtomicU64::new(0),
@@ -119,6 +127,22 @@ impl SharedState {
 
     pub(crate) fn phase(&self) -> Phase {
         self.published.lock().phase
+    }
+
+    pub(crate) fn set_storage_status(&self, status: SpaceStatus) {
+        self.published.lock().storage = Some(status);
+    }
+
+    pub(crate) fn set_memory_status(&self, status: SpaceStatus) {
+        self.published.lock().memory = Some(status);
+    }
+
+    /// Returns the usage of the disk or store. A store that hides its capacity is known to be full once it rejects
+    /// writes.
+    pub(crate) fn storage_status(&self) -> Option<SpaceStatus> {
+        let status = self.published.lock().storage?;
+        let is_rejecting = self.log.read_only() == Some(RejectReason::StoreFull);
+        Some(if is_rejecting { SpaceStatus { level: SpaceLevel::Full, ..status } } else { status })
     }
 
     /// Sets why the node has stalled, or `None` if it has not.
@@ -190,7 +214,7 @@ impl SharedState {
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
-        let PhaseAndSummary { phase, summary: state_summary } = self.published.lock().clone();
+        let PhaseAndSummary { phase, summary: state_summary, memory, .. } = self.published.lock().clone();
         let log = self.log.status();
         let (state, reason) = match (self.state_and_reason(phase), self.overload_reason()) {
             ((NodeState::Serving, _), Some(overload)) => (NodeState::ReadOnly, overload.to_owned()),
@@ -221,6 +245,8 @@ impl SharedState {
             durability_caveat: self.log.durability_caveat(),
             store_replicas: self.log.store_replicas(),
             history: Some(state_summary.history).filter(|history| history.max_bytes > 0),
+            storage: self.storage_status(),
+            memory,
             damaged_history: damaged_history::list(&self.segments),
             is_history_unverified: !self.segments.is_verified(),
             certificate_expiry: self.certificates.client_listener_expiry(),

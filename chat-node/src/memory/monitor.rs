@@ -7,11 +7,14 @@ use std::{
     io,
     sync::{Arc, Weak},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use chat_session::MemoryPressure;
-use contract::history_size::MIB;
+use contract::{
+    history_size::MIB,
+    storage::{SpaceLevel, SpaceStatus},
+};
 
 use super::{
     cgroup::Cgroup,
@@ -19,6 +22,12 @@ use super::{
 };
 use crate::{admin::shared_state::SharedState, worker::pool::WorkerCommand};
 
+/// Demand, in percent of the limit, from which the node warns that memory is low. It restricts nothing yet.
+const WARN_FROM_PERCENT: u64 = 75;
+/// Demand, in percent of the limit, below which that warning ends.
+const WARN_UNTIL_PERCENT: u64 = 70;
+/// Minimum interval between checks for that warning, each of which first releases free memory.
+const WARNING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Demand, in percent of the limit, at which memory pressure becomes high.
 const HIGH_PRESSURE_PERCENT: u64 = 85;
 /// Demand, in percent of the limit, at which the node is full.
@@ -64,15 +73,35 @@ impl Reading {
         self.used_bytes + self.reserved.bytes
     }
 
-    /// Returns the pressure level that follows the level `before`.
-    ///
-    /// During a snapshot or a scan, the usage includes an unknown part of the reserve. The level then changes
-    /// only if it would change for every size of that part.
-    fn pressure(self, before: MemoryPressure) -> MemoryPressure {
+    /// Returns the lowest and the highest possible demand, in percent of the limit. They differ during a snapshot or a
+    /// scan, when the usage includes an unknown part of the reserve.
+    fn demand_percent_range(self) -> (u64, u64) {
         let percent = |bytes: u64| bytes * 100 / self.limit_bytes.max(1);
         let highest = percent(self.demand_bytes());
         let lowest =
             percent(self.used_bytes + self.reserved.bytes.saturating_sub(self.reserved.in_use_bytes));
+        (lowest, highest)
+    }
+
+    /// Returns whether to warn that memory is low, given whether the node is already warning.
+    fn is_low(self, was_low: bool) -> bool {
+        let (lowest, highest) = self.demand_percent_range();
+        if was_low { highest >= WARN_UNTIL_PERCENT } else { lowest >= WARN_FROM_PERCENT }
+    }
+
+    fn status(self, pressure: MemoryPressure, is_low: bool) -> SpaceStatus {
+        let level = match pressure {
+            MemoryPressure::Low if !is_low => SpaceLevel::Enough,
+            MemoryPressure::Low | MemoryPressure::High => SpaceLevel::Low,
+            MemoryPressure::Full | MemoryPressure::Critical => SpaceLevel::Full,
+        };
+        SpaceStatus { used_bytes: self.demand_bytes(), capacity_bytes: Some(self.limit_bytes), level }
+    }
+
+    /// Returns the pressure level that follows the level `before`. The level changes only if it would change for every
+    /// possible demand.
+    fn pressure(self, before: MemoryPressure) -> MemoryPressure {
+        let (lowest, highest) = self.demand_percent_range();
         let levels = [
             (MemoryPressure::Critical, CRITICAL_PRESSURE_PERCENT),
             (MemoryPressure::Full, FULL_PERCENT),
@@ -87,10 +116,15 @@ impl Reading {
 
 fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>, reserve: &MemoryReserve) {
     let mut pressure = MemoryPressure::Low;
+    let mut is_low = false;
+    let mut next_warning_check = Instant::now();
     while let Some(node) = node.upgrade() {
         cgroup.reload_limit();
         let mut reading = Reading::take(&cgroup, reserve);
-        if reading.is_some_and(|reading| reading.pressure(pressure) != MemoryPressure::Low) {
+        let checks_warning = Instant::now() >= next_warning_check
+            && reading.is_some_and(|reading| is_low || reading.is_low(false));
+        if checks_warning || reading.is_some_and(|reading| reading.pressure(pressure) != MemoryPressure::Low)
+        {
             // The allocator releases free memory only after a delay and only when it is called, so an idle
             // node would keep it.
             mimalloc::collect(true);
@@ -102,6 +136,17 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>, reserve: &MemoryReserve) 
             node.admission.set_memory_pressure(pressure);
             node.worker_pool.broadcast(|| WorkerCommand::MemoryPressure(pressure));
         }
+        if let Some(reading) = reading {
+            if checks_warning {
+                next_warning_check = Instant::now() + WARNING_CHECK_INTERVAL;
+                let was_low = is_low;
+                is_low = reading.is_low(was_low);
+                if is_low && !was_low {
+                    log_early_warning(reading);
+                }
+            }
+            node.set_memory_status(reading.status(pressure, is_low));
+        }
         drop(node);
         let demand_bytes = reading.map_or(cgroup.limit, Reading::demand_bytes);
         let bytes_until_high = (cgroup.limit / 100 * HIGH_PRESSURE_PERCENT).saturating_sub(demand_bytes);
@@ -109,6 +154,15 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>, reserve: &MemoryReserve) 
             (bytes_until_high / MAX_GROWTH_BYTES_PER_MS).clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS);
         thread::sleep(Duration::from_millis(interval_ms));
     }
+}
+
+fn log_early_warning(reading: Reading) {
+    tracing::warn!(
+        demand_mib = reading.demand_bytes() / MIB,
+        limit_mib = reading.limit_bytes / MIB,
+        "the node needs more than {WARN_FROM_PERCENT}% of its memory limit, and the room is full at {FULL_PERCENT}%. \
+         Raise the memory limit of all nodes"
+    );
 }
 
 fn log_pressure_change(pressure: MemoryPressure, reading: Reading) {
@@ -166,6 +220,15 @@ mod tests {
         ] {
             pressure = reading(percent, 0, 0).pressure(pressure);
             assert_eq!(pressure, expected, "at {percent} %");
+        }
+    }
+
+    #[test]
+    fn the_warning_starts_before_anything_is_restricted() {
+        let mut is_low = false;
+        for (percent, expected) in [(74, false), (75, true), (70, true), (69, false)] {
+            is_low = reading(percent, 0, 0).is_low(is_low);
+            assert_eq!((is_low, reading(percent, 0, 0).pressure(Low)), (expected, Low), "at {percent} %");
         }
     }
 

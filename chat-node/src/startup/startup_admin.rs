@@ -148,6 +148,8 @@ impl StartupAdmin {
             hook_problems: Vec::new(),
             archiver: None,
             files: None,
+            storage: None,
+            memory: None,
             is_history_unverified: true,
             certificate_expiry: Default::default(),
             shards: Vec::new(),

@@ -128,10 +128,8 @@ impl JobRunner {
             if self.log.leadership().is_leader {
                 self.setting_changes.take_recent(now.monotonic_ms).for_each(audit::record);
             }
-            let status = self.log.status();
-            self.background_jobs.set_storage_full(
-                status.is_short_of_space || status.read_only.is_some_and(RejectReason::is_out_of_space),
-            );
+            self.background_jobs
+                .set_log_full(self.log.read_only().is_some_and(RejectReason::is_out_of_space));
             let jobs = self.background_jobs.tick(worker, now);
             self.requests.extend(jobs);
             self.report_clock_jump(worker.directory().unconfirmed_jump_ms());

@@ -378,7 +378,12 @@ impl WorkerThread {
                     self.core.set_memory_pressure(pressure);
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
                 }
-                WorkerCommand::StorageUsage(usage) => self.core.set_storage_usage(usage),
+                WorkerCommand::StorageUsage(usage, level) => {
+                    self.core.set_storage_usage(usage);
+                    self.core.set_storage_level(level);
+                    self.setup.tails.set_storage_usage(usage);
+                    self.setup.snapshot_queue.set_capacity(usage.capacity_bytes);
+                }
                 WorkerCommand::PostHookMessage(request) if self.unsent_requests.is_empty() => {
                     self.hook_posts.post(&mut self.core, request, now);
                 }

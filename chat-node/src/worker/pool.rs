@@ -75,7 +75,7 @@ pub(crate) enum WorkerCommand {
     Searched(chat_session::SearchJobResult),
     UnreadCounted(chat_session::UnreadJobResult),
     MemoryPressure(chat_session::MemoryPressure),
-    StorageUsage(contract::storage::StorageUsage),
+    StorageUsage(contract::storage::StorageUsage, contract::storage::SpaceLevel),
     /// Posts the message of an incoming webhook.
     PostHookMessage(HookRequest),
     /// Applies a reloaded configuration file.

@@ -8,7 +8,7 @@ use std::{
     io,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc,
     },
     task::Waker,
@@ -142,9 +142,15 @@ pub(crate) struct SnapshotQueue {
     reserve: Arc<MemoryReserve>,
     forced_snapshots: Arc<Mutex<BTreeSet<ShardId>>>,
     is_stopping: Arc<AtomicBool>,
+    /// The capacity of the disk or store. It is 0 until the first measurement, which keeps merges small.
+    capacity_bytes: Arc<AtomicU64>,
 }
 
 impl SnapshotQueue {
+    pub(crate) fn set_capacity(&self, bytes: Option<u64>) {
+        self.capacity_bytes.store(bytes.unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
     /// Queues the last snapshot of `shard` before shutdown. Does not wait for the worker's previous snapshot
     /// to finish.
     pub(crate) fn queue_final_snapshot(&self, worker: &Worker, shard: ShardId) {
@@ -198,6 +204,7 @@ pub(crate) fn start(
         reserve: Arc::clone(&reserve),
         forced_snapshots: Arc::default(),
         is_stopping: Arc::default(),
+        capacity_bytes: Arc::default(),
     };
     let now = Instant::now();
     let thread = SnapshotThread {
@@ -207,6 +214,7 @@ pub(crate) fn start(
         reserve,
         forced_snapshots: Arc::clone(&queue.forced_snapshots),
         is_stopping: Arc::clone(&queue.is_stopping),
+        capacity_bytes: Arc::clone(&queue.capacity_bytes),
         verifier: Verifier::default(),
         next_verification_at: now + INITIAL_VERIFICATION_DELAY,
         next_maintenance_at: now,
@@ -223,6 +231,7 @@ struct SnapshotThread {
     reserve: Arc<MemoryReserve>,
     forced_snapshots: Arc<Mutex<BTreeSet<ShardId>>>,
     is_stopping: Arc<AtomicBool>,
+    capacity_bytes: Arc<AtomicU64>,
     verifier: Verifier,
     next_verification_at: Instant,
     next_maintenance_at: Instant,
@@ -238,6 +247,7 @@ impl SnapshotThread {
         // When to run the next step of a compaction, or `None` if the last attempt found nothing to do.
         let mut next_compaction_at: Option<Instant> = None;
         loop {
+            self.writer.set_capacity(self.capacity_bytes.load(Ordering::Relaxed));
             let next = self
                 .next_copy_at
                 .unwrap_or(self.next_maintenance_at)

@@ -10,12 +10,21 @@ use chat_state::{
     channels::ChannelShard,
     ids::{Position, ShardId},
 };
+use contract::{history_size::MIB, storage::StorageUsage};
 
 use crate::memory::budget::MemoryBudget;
 
 /// Delay before requesting another snapshot of a shard if the previous request has not persisted any
 /// messages.
 const SNAPSHOT_RETRY_MS: u64 = 1_000;
+
+/// Maximum size of all tails as a fraction of the capacity of the disk or store: 32 means 1/32, which is half of the
+/// headroom of a full room. A snapshot stores the tail a second time, before the log can be compacted.
+const CAPACITY_DIVISOR: u64 = 32;
+/// That limit applies once this fraction of the capacity is used: 3 means a third. Until then, any tail fits.
+const USED_DIVISOR: u64 = 3;
+/// Capacity below which that limit does not apply, because it would cause a snapshot every few messages.
+const MIN_CAPACITY_BYTES: u64 = 8 * MIB;
 
 /// Limits the memory that a worker uses for each shard's tail: the recent messages that have not been
 /// persisted yet.
@@ -25,6 +34,8 @@ pub(crate) struct TailLimiter {
     pub(crate) limit_bytes: u64,
     /// Size of a shard's unpersisted messages, in bytes, at which a snapshot is requested to persist them.
     snapshot_threshold_bytes: u64,
+    /// Replaces `snapshot_threshold_bytes` if it is lower, so that a snapshot fits on the disk or in the store.
+    storage_threshold_bytes: u64,
     /// The latest snapshot request for each shard.
     last_requests: BTreeMap<ShardId, LastRequest>,
 }
@@ -41,8 +52,19 @@ impl TailLimiter {
             store,
             limit_bytes: budget.max_tail_bytes,
             snapshot_threshold_bytes: budget.tail_snapshot_threshold_bytes,
+            storage_threshold_bytes: u64::MAX,
             last_requests: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn set_storage_usage(&mut self, usage: StorageUsage) {
+        let is_scarce =
+            |capacity: &u64| *capacity >= MIN_CAPACITY_BYTES && usage.used_bytes >= capacity / USED_DIVISOR;
+        let shards = self.store.shards().count().max(1) as u64;
+        self.storage_threshold_bytes = usage
+            .capacity_bytes
+            .filter(is_scarce)
+            .map_or(u64::MAX, |capacity| capacity / CAPACITY_DIVISOR / shards);
     }
 
     /// Frees the worker's in-memory copies of the messages that have been persisted.
@@ -69,7 +91,7 @@ impl TailLimiter {
         writes_snapshots: impl Fn() -> bool,
         now_ms: u64,
     ) -> Option<ShardId> {
-        let threshold = self.snapshot_threshold_bytes;
+        let threshold = self.snapshot_threshold_bytes.min(self.storage_threshold_bytes);
         let follower_threshold = threshold + threshold / 2;
         let is_large = |bytes: u64| bytes >= threshold && (bytes >= follower_threshold || writes_snapshots());
         let is_due = |shard: &&ChannelShard| {

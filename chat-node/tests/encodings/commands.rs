@@ -13,8 +13,8 @@ use chat_state::{
         HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount,
         ListKind, MemberRank, MemberSync, MemoryShortage, Message, MessageKind, ModeChange, NameSource,
         NamedAccount, NotificationLevel, OpenSession, PasswordKeys, Period, Preference, ProviderCommand,
-        ProviderProfile, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, Target, TokenHash,
-        UnusedFile, UserModes, UsernameHash, VapidKey,
+        ProviderProfile, PushCommand, PushTarget, QuitCause, SignInProof, SignedIn, StorageShortage, Target,
+        TokenHash, UnusedFile, UserModes, UsernameHash, VapidKey,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -237,6 +237,7 @@ fn directory_commands() -> Vec<DirectoryCommand> {
             credentials: None,
             changed_at: FileTime(2),
         },
+        DirectoryCommand::SetStorageShortage(Some(StorageShortage::Full)),
     ]
 }
 
@@ -592,6 +593,7 @@ pub(crate) fn add_samples(list: &mut SampleList) {
         vec![DisconnectAction::Detach, DisconnectAction::DetachForRelocation, DisconnectAction::Close],
     );
     list.add_variants("memory-shortage", vec![MemoryShortage::Full, MemoryShortage::Critical]);
+    list.add_variants("storage-shortage", vec![StorageShortage::Low, StorageShortage::Full]);
     add_identity_provider_samples(list);
     add_file_samples(list);
     add_push_samples(list);

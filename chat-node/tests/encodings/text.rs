@@ -255,6 +255,8 @@ fn status(id: &str) -> NodeStatus {
         durability_caveat: Some("set appendfsync always".into()),
         store_replicas: Some(3),
         history: None,
+        storage: None,
+        memory: None,
         damaged_history: vec![DamagedChunk {
             shard: 1,
             oldest_ms: 2,

@@ -1,8 +1,15 @@
 //! A node whose disk becomes full.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    io::Write,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use contract::status::NodeState;
+use harness::process::Process;
 
 use crate::{
     client::Client,
@@ -33,6 +40,39 @@ pub(crate) fn small_disk_wrapper(data_dir: &Path, megabytes: u32) -> Command {
         .arg(format!("mount -t tmpfs -o size={megabytes}m tmpfs \"$0\" && exec \"$@\""))
         .arg(data_dir);
     command
+}
+
+/// A small file system that outlives its node's process.
+pub(crate) struct SmallDisk {
+    filler: PathBuf,
+    _namespace_holder: Process,
+}
+
+impl SmallDisk {
+    pub(crate) fn mount(data: &Path, size_mib: u32) -> Self {
+        let mount_point = data.with_extension("disk");
+        let mut command = small_disk_wrapper(&mount_point, size_mib);
+        command.args(["sh", "-c", "mkdir \"$0/data\" && exec sleep 600"]).arg(&mount_point);
+        let holder = Process::start(&mut command).expect("started");
+        let root = PathBuf::from(format!("/proc/{}/root{}", holder.id(), mount_point.display()));
+        wait_until("the disk is mounted", || root.join("data").exists());
+        symlink(root.join("data"), data).expect("linked");
+        Self { filler: root.join("filler"), _namespace_holder: holder }
+    }
+
+    pub(crate) fn fill(&self) {
+        let mut file = fs::File::create(&self.filler).expect("created");
+        while file.write_all(&[0; 4096]).is_ok() {}
+    }
+
+    /// Takes `mib` MiB of the disk, until [`Self::free`] is called.
+    pub(crate) fn occupy(&self, mib: usize) {
+        fs::write(&self.filler, vec![0; mib << 20]).expect("written");
+    }
+
+    pub(crate) fn free(&self) {
+        fs::remove_file(&self.filler).expect("removed");
+    }
 }
 
 #[test]
@@ -66,7 +106,7 @@ fn fill_and_free(megabytes: u32) {
     while fs::OpenOptions::new()
         .append(true)
         .open(&filler)
-        .and_then(|mut file| std::io::Write::write_all(&mut file, &vec![0_u8; 1 << 20]))
+        .and_then(|mut file| file.write_all(&vec![0_u8; 1 << 20]))
         .is_ok()
     {
         filled_mib += 1;

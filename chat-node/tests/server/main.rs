@@ -20,6 +20,7 @@ mod fairness;
 mod file_permissions;
 mod files;
 mod floods;
+mod full_room;
 mod hibernation;
 mod hints;
 mod history;

@@ -2,11 +2,11 @@
 
 use std::{
     path::Path,
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
 };
 
 use chat_state::ids::channel_shard;
-use contract::status::NodeState;
+use contract::{status::NodeState, storage::SpaceLevel};
 use fixtures::MemoryLimit;
 use socket2::SockRef;
 
@@ -22,6 +22,15 @@ use crate::{
 fn memory_limit(mib: u64) -> MemoryLimit {
     MemoryLimit::new(Path::new(node_command().get_program()), mib)
         .expect("this test creates a cgroup: run it as root")
+}
+
+/// Raises the usage of the node's cgroup to `total_bytes`, with a process that holds the memory until its stdout is closed.
+fn occupy_memory(limit: &MemoryLimit, node: &Node, total_bytes: u64) -> Child {
+    let script = "echo $$ >\"$0/cgroup.procs\" && exec dd if=/dev/zero count=1 bs=\"$1\"";
+    let bytes = total_bytes - limit.usage_bytes(node.pid()).expect("read");
+    let mut other = Command::new("sh");
+    other.args(["-c", script]).arg(limit.cgroup_of(node.pid())).arg(bytes.to_string());
+    other.stdout(Stdio::piped()).spawn().expect("started")
 }
 
 fn connect_speaker(node: &Node) -> Client {
@@ -67,16 +76,12 @@ fn a_node_out_of_memory_rejects_writes_with_the_reason_and_recovers() {
     wait_for_operator_account(&node);
     let mut speaker = connect_speaker(&node);
 
-    // Another process in the same cgroup holds the memory until its stdout is closed.
-    let script = "echo $$ >\"$0/cgroup.procs\" && exec dd if=/dev/zero count=1 bs=\"$1\"";
-    let bytes = (MIB << 20) / 100 * 98 - limit.usage_bytes(node.pid()).expect("read");
-    let mut other = Command::new("sh");
-    other.args(["-c", script]).arg(limit.cgroup_of(node.pid())).arg(bytes.to_string());
-    let mut other = other.stdout(Stdio::piped()).spawn().expect("started");
+    let mut other = occupy_memory(&limit, &node, (MIB << 20) / 100 * 98);
     wait_until("the node notices", || node.log_output().contains("out of memory"));
     sign_in(Client::tcp(&node), "guest").wait("This server is low on memory");
     wait_until("it is read-only", || node.status().state == NodeState::ReadOnly);
     assert!(node.status().reason.contains("raise its memory limit"));
+    assert_eq!(node.status().memory.map(|memory| memory.level), Some(SpaceLevel::Full));
     assert_eq!(node.metric("chat_read_only"), 1.0);
     assert_eq!(node.admin_get("/readyz").0, 200, "a rollout can replace it");
     speaker.send("PRIVMSG #lounge :refused");
@@ -93,6 +98,23 @@ fn a_node_out_of_memory_rejects_writes_with_the_reason_and_recovers() {
     speaker.wait(":accepted");
     wait_until("it admits clients again", || node.log_output().contains("enough memory again"));
     Client::registered(&node, "newcomer").join("#lounge");
+}
+
+#[test]
+#[ignore = "needs root for a cgroup"]
+fn a_node_warns_before_it_restricts_its_clients() {
+    const MIB: u64 = 512;
+    let (limit, data) = (memory_limit(MIB), temp_dir());
+    let node = Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), NO_RATE_LIMIT);
+    let has_level = |level| node.status().memory.is_some_and(|memory| memory.level == level);
+    wait_until("the node reports its memory", || has_level(SpaceLevel::Enough));
+    let mut other = occupy_memory(&limit, &node, (MIB << 20) / 100 * 79);
+    wait_until("the node warns", || has_level(SpaceLevel::Low));
+    let log = node.log_output();
+    assert!(log.contains("75% of its memory limit") && !log.contains("low on memory"), "{log}");
+    drop(other.stdout.take());
+    other.wait().expect("it ends");
+    wait_until("the warning ends", || has_level(SpaceLevel::Enough));
 }
 
 #[test]

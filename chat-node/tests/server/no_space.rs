@@ -3,14 +3,12 @@
 
 use std::{fs, time::Duration};
 
-use chat_features::Feature;
 use contract::status::NodeState;
 
 use crate::{
     client::Client,
     disk::command_with_small_disk,
-    node::{NO_RATE_LIMIT, Node, Signal, StartingNode, eventually, temp_dir, wait_until},
-    room::{self, config_with},
+    node::{NO_RATE_LIMIT, Node, Signal, temp_dir, wait_until},
     store::{self, StoreRoom},
 };
 
@@ -142,37 +140,5 @@ fn a_lower_size_limit_makes_space_too() {
     let mut ben = connect_writer(&node);
     let sent = fill_valkey(&room, &node, &mut ben);
     room.reconfigure(1, &LOWERED_LIMIT_YAML.replace("maxMessages: 10", "maxBytes: 1Mi"));
-    assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
-}
-
-#[test]
-#[ignore = "needs a mount namespace"]
-fn a_replicated_log_does_not_become_full() {
-    let mut room = room::Room::new(1);
-    (room.shared_config, room.tolerate) = (config_with(DEFAULT_LIMITS_YAML), 0);
-    let config = room.config(0);
-    let data = config.data.clone();
-    let starting = StartingNode::with_config(command_with_small_disk(&data, 16), &config);
-    room.bootstrap(0);
-    let node = starting.wait_until_ready();
-    let mut ben = connect_writer(&node);
-    wait_until("the log has grace periods", || node.status().feature_level.supports(Feature::GracePeriod));
-    room.shared_config = config_with(LOWERED_LIMIT_YAML);
-    let lowered = serde_yaml::to_string(&room.config(0)).expect("YAML");
-    fs::write(data.with_extension("yaml"), lowered).expect("written");
-    eventually("the lower limit waits", || node.status().pending_deletions);
-
-    let has_space = || {
-        let log = node.log_output();
-        log.matches("nearly full").count() == log.matches("no longer short").count()
-    };
-    // The disk holds about 3,000 messages. The loop is throttled, because real users do not write a megabyte
-    // in an instant.
-    let sent = 3_500;
-    for number in 1..=sent {
-        assert!(try_send(&mut ben, number), "message {number} was refused");
-        std::thread::sleep(Duration::from_millis(2));
-        wait_for_space(&mut ben, has_space);
-    }
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
 }

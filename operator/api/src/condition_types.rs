@@ -34,6 +34,14 @@ pub const FAILOVER_LIMITED: &str = "FailoverLimited";
 pub const MEMORY_LIMIT_LOW: &str = "MemoryLimitLow";
 /// The reason of the `MemoryLimitLow` condition.
 pub const BELOW_MINIMUM: &str = "BelowMinimum";
+/// Condition type that is set while a chat node's volume or the store is full or nearly full.
+pub const STORAGE_PRESSURE: &str = "StoragePressure";
+pub const STORAGE_LOW: &str = "StorageLow";
+pub const STORAGE_FULL: &str = "StorageFull";
+/// Condition type that is set while a chat node has used most of its memory limit.
+pub const MEMORY_PRESSURE: &str = "MemoryPressure";
+pub const MEMORY_LOW: &str = "MemoryLow";
+pub const MEMORY_FULL: &str = "MemoryFull";
 /// Condition type that is set while a HorizontalPodAutoscaler and the operator both control the replica
 /// count.
 pub const AUTOSCALER_CONFLICT: &str = "AutoscalerConflict";

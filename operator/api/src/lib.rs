@@ -87,5 +87,6 @@ pub use shared_schemas::DurationText;
 pub use spec::{ChatRoom, ChatRoomSpec};
 pub use status::{
     Bootstrap, ChatRoomStatus, ClusterIdentity, Durability, Failover, Guarantees, History, MemberState,
-    Membership, NodeHistory, NodeSummary, Order, PendingDeletion, Survival, ToleratedFailures, ZoneTolerance,
+    Membership, NodeHistory, NodeSummary, Order, PendingDeletion, StorageUsage, Survival, ToleratedFailures,
+    ZoneTolerance,
 };

@@ -246,18 +246,13 @@ pub enum Store {
     "message": "className is immutable: revert the change, or follow docs/data/change-mode.md"
 }]))]
 pub struct ManagedStore {
-    /// Size of the store's volume, such as 1Gi. Immutable.
+    /// Size of the store's volume, such as 1Gi. The store holds up to a third of it, because it rewrites its file. The
+    /// size can be increased if the StorageClass allows volume expansion.
     #[schemars(length(max = 32))]
-    #[schemars(extend("x-kubernetes-validations" = [
-        {
-            "rule": "isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0",
-            "message": "must be a size of at least 16Mi, such as 1Gi"
-        },
-        {
-            "rule": "self == oldSelf",
-            "message": "the size of a managed store is immutable: revert the change, or follow docs/data/change-mode.md"
-        }
-    ]))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0",
+        "message": "must be a size of at least 16Mi, such as 1Gi"
+    }]))]
     pub size: String,
 
     /// StorageClass of the store's volume. Defaults to the cluster's default class. Immutable.

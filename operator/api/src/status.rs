@@ -66,7 +66,8 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u16>,
 
-    /// Minimum allowed value of `spec.mode.stateful.storage.size`, determined by the existing volumes.
+    /// Minimum allowed value of `spec.mode.stateful.storage.size` or of a managed store's `size`, determined by the
+    /// existing volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_size: Option<String>,
 
@@ -134,6 +135,10 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
 
+    /// Usage of the store, or of the fullest volume, as last reported by the nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageUsage>,
+
     /// Data that is scheduled for deletion because of a configuration change. Reverting the change before the
     /// deadline preserves the data. Lists at most 100 entries, ordered by deadline.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -152,6 +157,7 @@ pub struct ChatRoomStatus {
     /// Hibernated is present with `spec.hibernated`, and replaces Ready once it is true.
     ///
     /// These conditions are present only while true: Reconciling, Stalled, RedundancyLost, ScalingLimited, FailoverLimited,
+    /// StoragePressure, MemoryPressure,
     /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
     /// CertificateExpiring, DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted,
     /// VolumesKept, FileCleanupBlocked and DataLost.
@@ -171,6 +177,18 @@ pub struct History {
     /// Message history stored on each node. Present only if `spec.mode.stateful.splitHistory` is enabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<NodeHistory>,
+}
+
+/// Usage of a volume or store. The sizes are approximate: they are updated after a change of about a tenth.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct StorageUsage {
+    /// Size of the log, its snapshots and the compressed history, such as 120Mi. In a store, the data of other rooms may
+    /// count too.
+    pub used: String,
+    /// The most that the volume or store can hold. Absent if a store has no limit or does not report it, like PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<String>,
 }
 
 /// Message history stored on one node's volume. Sizes are measured after compression and rounded up.

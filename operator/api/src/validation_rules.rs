@@ -35,6 +35,18 @@ const CHAT_ROOM_RULES: &[ObjectRule] = &[
         message: "storage.size cannot be smaller than the existing volumes (status.volumeSize): set a larger size, \
                   or follow docs/data/change-mode.md",
     },
+    ObjectRule {
+        field_path: Some(".spec.mode.stateless.store.managed.size"),
+        expression: "!has(self.spec.mode.stateless) || !has(oldSelf.spec.mode.stateless) \
+            || !has(self.spec.mode.stateless.store.managed) || !has(oldSelf.spec.mode.stateless.store.managed) \
+            || self.spec.mode.stateless.store.managed.size == oldSelf.spec.mode.stateless.store.managed.size \
+            || !isQuantity(self.spec.mode.stateless.store.managed.size) \
+            || quantity(self.spec.mode.stateless.store.managed.size).compareTo(\
+               quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) \
+                 ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateless.store.managed.size)) >= 0",
+        message: "managed.size cannot be smaller than the existing volume (status.volumeSize): set a larger size, \
+                  or follow docs/data/change-mode.md",
+    },
 ];
 
 /// Object-level CEL rules of ChatExperiment.

@@ -29,7 +29,7 @@ use k8s_openapi::{
         networking::v1::NetworkPolicy,
         policy::v1::PodDisruptionBudget,
     },
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
 };
 
 use crate::room::{ManagedStore, Room, RoomMode, Volume};
@@ -128,6 +128,10 @@ pub struct BuildInputs {
     ///
     /// The size and the StorageClass can differ from the spec, because `volumeClaimTemplates` is immutable.
     pub claim_template: Option<Volume>,
+    /// Size in the volume claim template of the managed store's existing StatefulSet, which is immutable.
+    pub store_template_size: Option<Quantity>,
+    /// Size of the managed store's volume, if it exists. It differs from the spec during an expansion.
+    pub store_volume_size: Option<Quantity>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
     /// Whether to set a CPU limit on the operator-managed Valkey container, because a ResourceQuota requires

@@ -453,6 +453,8 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         durability_caveat,
         store_replicas,
         history,
+        storage,
+        memory,
         damaged_history,
         is_history_unverified,
         certificate_expiry,
@@ -475,7 +477,12 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         reason,
         is_overrun,
         (settings_revision, config_revision, lacks_account_settings, feature_level, data_id),
-        (durability, durability_caveat, store_replicas),
+        (
+            durability,
+            durability_caveat,
+            store_replicas,
+            [storage, memory].map(|space| space.map(|space| space.level)),
+        ),
         archiver.as_ref().map(|report| {
             let competing = log_archive::competing_backups(&report.competing);
             (report.phase, report.problem.is_some(), &report.last_gap, competing)

@@ -90,6 +90,8 @@ pub(crate) fn serving_node() -> NodeStatus {
         durability_caveat: None,
         store_replicas: None,
         history: None,
+        storage: None,
+        memory: None,
         damaged_history: Vec::new(),
         pending_deletions: None,
         managed_accounts: None,

@@ -503,7 +503,7 @@ impl Model {
                     outcome.rejected_expansion = Some(Rejection { object: target.name.clone(), message });
                     return;
                 }
-                for claim in &mut self.observed.claims {
+                for claim in self.observed.claims.iter_mut().chain(&mut self.observed.store_claim) {
                     if claim.uid().as_ref() == Some(&target.uid) {
                         resize_claim(Arc::make_mut(claim), size, self.max_volume_size);
                     }

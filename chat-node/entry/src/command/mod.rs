@@ -13,6 +13,7 @@ mod modes;
 mod nested;
 mod preference;
 mod push;
+mod storage_shortage;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -39,6 +40,7 @@ pub use self::{
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     preference::{NotificationLevel, Preference},
     push::{PushCommand, PushTarget, VapidKey},
+    storage_shortage::StorageShortage,
 };
 use crate::{
     access::{AccessPolicy, FileTime, PolicyVersion},
@@ -414,6 +416,8 @@ pub enum DirectoryCommand {
         credentials: Option<Credentials>,
         changed_at: FileTime,
     },
+    /// Reports that the proposing node is short of storage, or with `None` that the shortage has ended.
+    SetStorageShortage(Option<StorageShortage>),
 }
 
 impl DirectoryCommand {
@@ -491,6 +495,7 @@ impl DirectoryCommand {
             Self::SignOutAllUsers => Some(Feature::SignOutAllUsers),
             Self::Disconnect { .. } => Some(Feature::QuitCauses),
             Self::SetMemoryShortage(_) => Some(Feature::MemoryShortages),
+            Self::SetStorageShortage(_) => Some(Feature::StorageShortages),
             Self::ForgetChannelSettings { .. } => Some(Feature::ArchivedChannels),
         }
     }

@@ -49,6 +49,8 @@ pub struct SnapshotWriter {
     running_compaction: Option<Compaction>,
     /// The purpose of the background compaction that ran the latest step.
     last_step_purpose: Purpose,
+    /// The capacity of the disk or store, or `u64::MAX` if it is unknown.
+    capacity_bytes: u64,
 }
 
 /// The log index and the chunks of a saved snapshot.
@@ -111,7 +113,13 @@ impl SnapshotWriter {
             drafts: BTreeMap::new(),
             running_compaction: None,
             last_step_purpose: Purpose::Urgent,
+            capacity_bytes: u64::MAX,
         }
+    }
+
+    /// Sets the capacity of the disk or store, which limits the size of merged segments.
+    pub fn set_capacity(&mut self, bytes: u64) {
+        self.capacity_bytes = bytes;
     }
 
     /// Writes the shard's new messages as a segment, and returns the snapshot to save.
@@ -266,7 +274,8 @@ impl SnapshotWriter {
     fn run_inline_compactions(&self, shard: ShardId, draft: &mut CatalogDraft) {
         let chunks = Arc::clone(&draft.chunks);
         let budget = self.options.inline_compaction_bytes;
-        let urgent_budget = 2 * compaction_policy::max_segment_bytes(&draft.retention, self.options);
+        let urgent_budget =
+            2 * compaction_policy::max_segment_bytes(&draft.retention, self.options, self.capacity_bytes);
         let is_within_budget = |spent: u64, bytes: u64, is_urgent: bool| {
             if is_urgent { spent < urgent_budget } else { bytes <= budget && spent <= budget }
         };
@@ -312,6 +321,7 @@ impl SnapshotWriter {
             &draft.retention,
             self.options,
             self.store.recent_bytes_per_shard,
+            self.capacity_bytes,
         );
         for DueCompaction { segments: range, purpose } in candidates {
             let is_urgent = purpose == Purpose::Urgent;

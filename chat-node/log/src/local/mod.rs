@@ -415,9 +415,9 @@ impl LocalLog {
         self.wal.bytes()
     }
 
-    /// Returns the space that is preallocated for further entries.
-    pub fn unused_bytes(&self) -> u64 {
-        self.wal.unused_bytes()
+    /// Returns the space that is preallocated, but holds no entries.
+    pub fn unfilled_bytes(&self) -> u64 {
+        self.wal.unfilled_bytes()
     }
 
     /// Returns the encoded size of the most recent batch, in bytes.

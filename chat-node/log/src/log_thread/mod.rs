@@ -94,8 +94,8 @@ type SnapshotJob = (NewSnapshot, oneshot::Sender<Result<Snapshot, SnapshotError>
 struct Shared {
     queue: Queue,
     status: Mutex<LogStatus>,
-    /// The value of [`LocalLog::unused_bytes`] after the latest disk operation.
-    unused_bytes: AtomicU64,
+    /// The value of [`LocalLog::unfilled_bytes`] after the latest disk operation.
+    unfilled_bytes: AtomicU64,
 }
 
 impl Shared {
@@ -125,7 +125,7 @@ impl LocalLogHandle {
         let shared = Arc::new(Shared {
             queue: Queue::new(options.max_queued_requests, options.max_queued_bytes),
             status: Mutex::new(status),
-            unused_bytes: AtomicU64::new(log.unused_bytes()),
+            unfilled_bytes: AtomicU64::new(log.unfilled_bytes()),
         });
         let storage =
             Storage::new(Arc::clone(&shared), Committer::new(log), clock, options.clone(), on_fatal);
@@ -165,7 +165,7 @@ impl Log for LocalLogHandle {
     }
 
     fn storage_usage(&self) -> Option<StorageUsage> {
-        self.store.measure_usage(self.shared.unused_bytes.load(Ordering::Relaxed)).ok()
+        self.store.measure_usage(self.shared.unfilled_bytes.load(Ordering::Relaxed)).ok()
     }
 
     /// Subscribes to the log, blocking until the storage thread responds.

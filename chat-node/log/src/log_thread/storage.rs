@@ -196,7 +196,7 @@ impl Storage {
         self.shared.status().disk_busy_since_ms = Some(since);
         let result = run(&mut self.committer);
         self.shared.status().disk_busy_since_ms = None;
-        self.shared.unused_bytes.store(self.committer.log().unused_bytes(), Ordering::Relaxed);
+        self.shared.unfilled_bytes.store(self.committer.log().unfilled_bytes(), Ordering::Relaxed);
         result.map_err(Into::into)
     }
 

@@ -322,7 +322,6 @@ impl<S: Store> Log for SharedLogHandle<S> {
         status.queued_requests += self.inbox.queued_request_count();
         status.bytes = self.store.disk_usage_bytes();
         status.compaction_blocked_by = self.store.compaction_blocked_by();
-        status.is_short_of_space = self.store.is_short_of_space();
         status.disk_busy_since_ms = self.store.disk_busy_since_ms();
         status
     }

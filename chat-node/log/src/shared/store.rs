@@ -223,13 +223,6 @@ pub trait Store: Send + Sync + 'static {
         0
     }
 
-    /// Returns whether the disk is nearly full.
-    ///
-    /// Only stores that cannot write anything on a full disk need to override the default of `false`.
-    fn is_short_of_space(&self) -> bool {
-        false
-    }
-
     /// Returns when the current disk operation started, in milliseconds on this node's monotonic clock.
     /// Returns `None` if no operation is in progress.
     fn disk_busy_since_ms(&self) -> Option<u64> {

@@ -23,13 +23,13 @@ impl SnapshotStore {
         self.disk.free_bytes()
     }
 
-    /// Measures the usage of the data directory. `unused_log_bytes` is the space that the write-ahead log has
+    /// Measures the usage of the data directory. `unfilled_log_bytes` is the space that the write-ahead log has
     /// preallocated but not filled yet, which counts as free.
-    pub fn measure_usage(&self, unused_log_bytes: u64) -> io::Result<StorageUsage> {
+    pub fn measure_usage(&self, unfilled_log_bytes: u64) -> io::Result<StorageUsage> {
         let file_bytes: u64 = self.disk.list()?.iter().map(|file| file.length).sum();
         let capacity_bytes = file_bytes.saturating_add(self.free_bytes()?);
         Ok(StorageUsage {
-            used_bytes: file_bytes.saturating_sub(unused_log_bytes),
+            used_bytes: file_bytes.saturating_sub(unfilled_log_bytes),
             capacity_bytes: Some(capacity_bytes),
             reserved_bytes: snapshot_reserve_bytes(capacity_bytes),
         })

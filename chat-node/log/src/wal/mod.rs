@@ -430,13 +430,6 @@ impl Wal {
         })
     }
 
-    /// Returns whether the disk is nearly full. Too slow to call for every batch, because it lists the files
-    /// in the log's directory.
-    pub fn is_short_of_space(&self) -> io::Result<bool> {
-        let active = self.active();
-        segment::is_short_of_space(&*self.disk, &self.options, active.capacity.saturating_sub(active.end))
-    }
-
     /// Returns whether `bytes` more bytes fit in the active segment without using its reserve.
     fn fits_in_active_segment(&self, bytes: u64) -> bool {
         let active = self.active();
@@ -447,6 +440,12 @@ impl Wal {
     pub fn unused_bytes(&self) -> u64 {
         let active = self.active();
         active.capacity.saturating_sub(active.end)
+    }
+
+    /// Returns the space in all segments that holds no records. A segment that was closed early keeps such space until
+    /// it is removed.
+    pub fn unfilled_bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.capacity.saturating_sub(segment.end)).sum()
     }
 
     /// Returns the size of the active segment's reserve.

@@ -54,20 +54,6 @@ fn used_bytes(disk: &dyn Disk) -> io::Result<u64> {
     Ok(disk.list()?.iter().map(|file| file.length).sum())
 }
 
-/// Returns whether the disk is nearly full, which means that the log has space for less than half a segment.
-///
-/// The available space includes `active_segment_free`, the unused bytes in the active segment. It excludes
-/// the space that is reserved for snapshots.
-pub(super) fn is_short_of_space(
-    disk: &dyn Disk,
-    options: &WalOptions,
-    active_segment_free: u64,
-) -> io::Result<bool> {
-    let free = disk.free_bytes()?;
-    let sizes = EffectiveSizes::for_disk(free.saturating_add(used_bytes(disk)?), options);
-    Ok(free.saturating_add(active_segment_free) < sizes.reserve + sizes.segment / 2)
-}
-
 /// Returns the minimum free disk space needed to create a log, in bytes.
 fn min_free_bytes(options: &WalOptions) -> u64 {
     let sizes = EffectiveSizes::for_disk(0, options);

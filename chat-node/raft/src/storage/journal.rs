@@ -11,7 +11,7 @@ use std::{
     io,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -83,7 +83,7 @@ pub struct DiskHealth {
     full_since_ms: AtomicU64,
     unused_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
-    short_of_space: AtomicBool,
+    unfilled_bytes: AtomicU64,
     bytes: AtomicU64,
     /// ID of the Raft group that still needs the oldest log file, which therefore cannot be deleted.
     ///
@@ -98,7 +98,7 @@ impl DiskHealth {
             full_since_ms: AtomicU64::new(0),
             unused_bytes: AtomicU64::new(0),
             reserve_bytes: AtomicU64::new(0),
-            short_of_space: AtomicBool::new(false),
+            unfilled_bytes: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             compaction_blocked_by: AtomicU64::new(0),
         };
@@ -109,6 +109,7 @@ impl DiskHealth {
     fn update(&self, wal: &Wal) {
         self.unused_bytes.store(wal.unused_bytes(), Ordering::Relaxed);
         self.reserve_bytes.store(wal.reserve_bytes(), Ordering::Relaxed);
+        self.unfilled_bytes.store(wal.unfilled_bytes(), Ordering::Relaxed);
         self.bytes.store(wal.bytes(), Ordering::Relaxed);
         self.compaction_blocked_by.store(
             wal.compaction_blocking_group().map_or(0, |group| u64::from(group) + 1),
@@ -140,19 +141,14 @@ impl DiskHealth {
         })
     }
 
-    /// Returns whether the disk is nearly full.
-    pub fn is_short_of_space(&self) -> bool {
-        self.short_of_space.load(Ordering::Relaxed)
-    }
-
     /// Returns the total size of the write-ahead log's files, in bytes.
     pub fn wal_bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the space that the write-ahead log has preallocated for further records.
-    pub fn unused_wal_bytes(&self) -> u64 {
-        self.unused_bytes.load(Ordering::Relaxed)
+    /// Returns the space that the write-ahead log has preallocated, but not filled.
+    pub fn unfilled_wal_bytes(&self) -> u64 {
+        self.unfilled_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the Raft group that must take a snapshot before old log files can be deleted, if any.
@@ -302,12 +298,10 @@ impl Writer {
     async fn run(mut self) -> Result<(), WalError> {
         loop {
             self.check_space()?;
-            // Keep polling while space is low, because a snapshot can free space without a write by this
+            // Keep polling while the disk is full, because a snapshot can free space without a write by this
             // thread.
-            let is_idle = !self.needs_end_marker
-                && self.pending_commits.is_empty()
-                && !self.disk_health.is_full()
-                && !self.disk_health.is_short_of_space();
+            let is_idle =
+                !self.needs_end_marker && self.pending_commits.is_empty() && !self.disk_health.is_full();
             let first = if is_idle {
                 self.queue.next().await
             } else if let Ok(next) = time::timeout(IDLE_FLUSH_DELAY, self.queue.next()).await {
@@ -365,15 +359,6 @@ impl Writer {
                 Err(AppendError::Full) => self.record_full(),
                 Err(AppendError::Fatal(error)) => return Err(error),
             }
-        }
-        // If the disk has failed, the next write reports the error.
-        let Ok(is_short) = self.wal.is_short_of_space() else { return Ok(()) };
-        match (self.disk_health.short_of_space.swap(is_short, Ordering::Relaxed), is_short) {
-            (false, true) => tracing::warn!(
-                "the disk is nearly full: give the node a larger volume, or lower chat.history"
-            ),
-            (true, false) => tracing::info!("the disk is no longer short of space"),
-            _ => {}
         }
         Ok(())
     }

@@ -136,6 +136,7 @@ fn describe_action(
         | DirectoryAction::ForgetAccount { .. }
         | DirectoryAction::ConfirmErasure { .. }
         | DirectoryAction::SetMemoryShortage(_)
+        | DirectoryAction::SetStorageShortage(_)
         | DirectoryAction::File(_)
         | DirectoryAction::Push(_) => return None,
     };

@@ -144,7 +144,7 @@ impl SyncStep<'_> {
     /// A full room gets no new accounts, except those of server operators.
     fn advance(&mut self) {
         let (room, entries) = (self.room, self.entries);
-        let (directory, is_full) = (room.replicas.directory(), room.room_full_reason().is_some());
+        let (directory, is_full) = (room.replicas.directory(), room.out_of_memory_reason().is_some());
         let must_wait_for_memory = |name: &str| {
             is_full && directory.account(name).is_none() && !room.is_listed_as_server_operator(name)
         };

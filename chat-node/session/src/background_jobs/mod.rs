@@ -11,7 +11,8 @@
 //! request therefore has no effect, and two concurrent leaders do no harm.
 //!
 //! - The jobs are in `channels.rs`, `users.rs`, `managed_accounts.rs`, `deletions.rs`, `timeouts.rs`,
-//!   `access_policy.rs`, `revocations.rs`, `memory_shortage.rs` and `message_copies.rs` (only for older feature levels).
+//!   `access_policy.rs`, `revocations.rs`, `shortages.rs`, `space_reclaim.rs` and `message_copies.rs` (only for older
+//!   feature levels).
 //! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
 mod access_policy;
@@ -19,10 +20,11 @@ mod channel_rights;
 mod channels;
 mod deletions;
 mod managed_accounts;
-mod memory_shortage;
 mod message_copies;
 mod requests;
 mod revocations;
+mod shortages;
+mod space_reclaim;
 mod timeouts;
 mod users;
 
@@ -56,9 +58,10 @@ use crate::{
         },
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
-        memory_shortage::report_memory_shortage,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
         revocations::Revocations,
+        shortages::{report_memory_shortage, report_storage_shortage},
+        space_reclaim::SpaceReclaim,
         users::{
             announce_away, drop_ids_of_ended_sessions, erase_legacy_messages, propagate_account_deletions,
             remove_closing_user,
@@ -126,7 +129,8 @@ pub struct BackgroundJobs {
     deletions: Deletions,
     revocations: Revocations,
     /// Whether the log's disk or store is out of space.
-    is_storage_full: bool,
+    is_log_full: bool,
+    space_reclaim: SpaceReclaim,
     /// The monotonic time at which each job was last requested.
     requested_at: BTreeMap<Job, u64>,
     /// The monotonic time at which each session was first seen without a connection.
@@ -203,7 +207,8 @@ impl BackgroundJobs {
             managed_accounts: ManagedAccounts::default(),
             deletions: Deletions::default(),
             revocations: Revocations::default(),
-            is_storage_full: false,
+            is_log_full: false,
+            space_reclaim: SpaceReclaim::default(),
             requested_at: BTreeMap::new(),
             detached_since: BTreeMap::new(),
             first_closing_user: None,
@@ -276,8 +281,8 @@ impl BackgroundJobs {
     }
 
     /// Sets whether the log is rejecting requests because its storage is full.
-    pub fn set_storage_full(&mut self, is_full: bool) {
-        self.is_storage_full = is_full;
+    pub fn set_log_full(&mut self, is_full: bool) {
+        self.is_log_full = is_full;
     }
 
     /// Updates whether this node is the leader and which nodes are alive. Until the first call, the node
@@ -316,6 +321,7 @@ impl BackgroundJobs {
             return job_requests.requests;
         };
         report_memory_shortage(room, incarnation, &mut job_requests);
+        report_storage_shortage(room, incarnation, &mut job_requests);
         if !self.leadership.is_leader {
             return job_requests.requests;
         }
@@ -355,6 +361,7 @@ impl BackgroundJobs {
         let will_get_grace_periods = self.running_nodes_support_grace_periods(directory, incarnation);
         let awaits_grace =
             |level: FeatureLevel| !level.supports(Feature::GracePeriod) && will_get_grace_periods;
+        self.space_reclaim.tick(room, now.monotonic_ms);
         for shard in ShardSummary::all(&room.replicas) {
             if !room.lacks_account_settings() {
                 self.update_grace_period(&shard, desired.revision, &mut job_requests);
@@ -371,7 +378,7 @@ impl BackgroundJobs {
         }
         self.deletions.shed_history(
             room,
-            self.is_storage_full && self.leadership.is_leader,
+            (self.is_log_full || room.is_storage_full()) && self.leadership.is_leader,
             &mut job_requests,
         );
         if let Some(command) = tolerance {
@@ -441,7 +448,8 @@ impl BackgroundJobs {
             *seen_ms = now_ms;
         }
         let interval_ms = if room.room_full_reason().is_some() {
-            self.forced_snapshot_interval_ms.min(FULL_ROOM_SNAPSHOT_INTERVAL_MS)
+            let reclaim_ms = self.space_reclaim.snapshot_interval_ms(now_ms).unwrap_or(u64::MAX);
+            self.forced_snapshot_interval_ms.min(FULL_ROOM_SNAPSHOT_INTERVAL_MS).min(reclaim_ms)
         } else {
             self.forced_snapshot_interval_ms
         };

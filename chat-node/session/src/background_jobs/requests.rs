@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chat_state::{
     access::FileTime,
     channels::{ChannelShard, action::ServerAction},
-    command::{Command, MemoryShortage},
+    command::{Command, MemoryShortage, StorageShortage},
     deletions::DeletionTarget,
     entry::Request,
     ids::{AccountNumber, ChannelId, Generation, Incarnation, Position, SessionId, ShardId, UserId},
@@ -48,6 +48,7 @@ pub(crate) enum Job {
     HistoryShare(ShardId),
     ShardCapacity(ShardId),
     MemoryShortage(Option<MemoryShortage>),
+    StorageShortage(Option<StorageShortage>),
 }
 
 /// Collects the log requests of background jobs, and drops a request if the same job made one within

@@ -1,6 +1,7 @@
 //! Checks whether a command may write to the log.
 
 use chat_state::command::MemoryShortage;
+use contract::status::STORAGE_FULL_REASON;
 
 use crate::{clients::context::CommandContext, types::Identity};
 
@@ -19,17 +20,25 @@ impl<Who> CommandContext<'_, Who> {
         self.check_shortage_below(MemoryShortage::Critical, verb)
     }
 
+    /// Like [`Self::check_writable`], but also fails if the storage is full. For commands that add to the history.
+    pub(crate) fn check_history_writable(&mut self, verb: &str) -> bool {
+        self.check_writable(verb)
+            && self.check_reason(verb, self.room.is_storage_full().then_some(STORAGE_FULL_REASON))
+    }
+
     /// Checks a command that adds a setting if `is_adding` is set, and otherwise removes one, which a full room allows.
     pub(crate) fn check_setting_writable(&mut self, verb: &str, is_adding: bool) -> bool {
         if is_adding { self.check_writable(verb) } else { self.check_log_writable(verb) }
     }
 
     fn check_shortage_below(&mut self, severity: MemoryShortage, verb: &str) -> bool {
-        if !self.check_log_writable(verb) {
-            return false;
-        }
+        self.check_log_writable(verb) && self.check_reason(verb, self.room.shortage_reason(severity))
+    }
+
+    /// Fails with `reason`, if there is one, unless the client is a server operator.
+    fn check_reason(&mut self, verb: &str, reason: Option<&str>) -> bool {
         let is_operator = |identity: Identity| self.room.is_server_operator(identity.user);
-        if let Some(reason) = self.room.shortage_reason(severity)
+        if let Some(reason) = reason
             && !self.connection().identity().is_some_and(is_operator)
         {
             self.fail(verb, "READ_ONLY", &[], reason);

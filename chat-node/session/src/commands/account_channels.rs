@@ -63,7 +63,7 @@ pub(super) fn announce_account_to_shard(cx: &mut CommandContext<'_>, shard: Shar
 ///
 /// In a full room, an account can still return to the existing channels in its list, to read them.
 pub(super) fn check_memory_for_join(cx: &mut CommandContext<'_>, channel: &str) -> bool {
-    if cx.room.room_full_reason().is_none() {
+    if cx.room.out_of_memory_reason().is_none() {
         true
     } else if is_rejoin(cx, channel) {
         cx.check_writable_unless_critical("JOIN")

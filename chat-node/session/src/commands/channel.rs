@@ -232,7 +232,7 @@ pub(crate) fn handle_topic(cx: &mut CommandContext<'_>, line: &Line<'_>) -> Line
                 cx.audit_denial_in(name, AuditAction::ChangeTopic, "");
                 return LineOutcome::Done;
             }
-            if !cx.check_writable("TOPIC") {
+            if !cx.check_history_writable("TOPIC") {
                 return LineOutcome::Done;
             }
             if let ControlFlow::Break(outcome) = slow_down_flood(cx, "TOPIC", &[channel.id.shard]) {

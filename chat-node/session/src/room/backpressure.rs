@@ -1,14 +1,20 @@
-//! Backpressure that bounds a worker's memory use.
+//! Backpressure that bounds a worker's memory use and the size of the room's storage.
 //!
 //! Senders are delayed when too many messages are waiting for a snapshot, or when the room is full. If that
 //! lasts too long, their messages are rejected.
 //!
-//! The room is full while any of its nodes is short of memory, because every node stores what one node accepts.
+//! The room is full while any of its nodes is short of memory, because every node stores what one node accepts. It
+//! is also full while its storage is, but then rejects only messages, topics and uploads.
 
 use std::collections::BTreeMap;
 
-use chat_state::{channels::ChannelShard, command::MemoryShortage, ids::ShardId};
-use contract::status::OUT_OF_MEMORY_REASON;
+use chat_features::Feature;
+use chat_state::{
+    channels::ChannelShard,
+    command::{MemoryShortage, StorageShortage},
+    ids::ShardId,
+};
+use contract::status::{OUT_OF_MEMORY_REASON, STORAGE_FULL_REASON};
 
 use crate::room::RoomView;
 
@@ -81,9 +87,38 @@ impl RoomView {
             .then(|| self.room_full_reason().unwrap_or(CANNOT_STORE))
     }
 
-    /// Returns why the room accepts no more data, or `None` if it is not full.
+    /// Returns why the room accepts no more messages, or `None` if it is not full.
     pub(crate) fn room_full_reason(&self) -> Option<&'static str> {
+        self.out_of_memory_reason().or_else(|| self.is_storage_full().then_some(STORAGE_FULL_REASON))
+    }
+
+    /// Returns why the room has no memory for more data of any kind.
+    pub(crate) fn out_of_memory_reason(&self) -> Option<&'static str> {
         self.shortage_reason(MemoryShortage::Full)
+    }
+
+    /// Returns whether the room must stop accepting messages to keep its log writable.
+    ///
+    /// This is the case once one node is full, unless the room can continue without all nodes that are short of space.
+    /// Volumes that fill up together therefore stop the room when the first is full. A single full disk counts as a
+    /// node failure, which the room tolerates.
+    pub(crate) fn is_storage_full(&self) -> bool {
+        let directory = self.replicas.directory();
+        if !directory.level().supports(Feature::StorageShortages) {
+            return self.storage_shortage == Some(StorageShortage::Full);
+        }
+        // The log's entry for this node may be outdated.
+        let others =
+            directory.storage_shortages().iter().filter(|(node, _)| Some(**node) != self.incarnation);
+        let shortages = others.map(|(_, shortage)| *shortage).chain(self.storage_shortage);
+        if shortages.clone().max() != Some(StorageShortage::Full) {
+            return false;
+        }
+        let tolerated_failures =
+            directory.tolerance().map_or(0, |tolerance| usize::from(tolerance.node_failures));
+        let short_nodes = shortages.count();
+        let other_nodes = directory.nodes().count().saturating_sub(short_nodes);
+        short_nodes > tolerated_failures || other_nodes <= tolerated_failures
     }
 
     /// Returns the error message for clients if any node has a shortage of at least `severity`.

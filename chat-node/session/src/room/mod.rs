@@ -57,6 +57,8 @@ pub(crate) struct RoomView {
     pub(crate) storage_usage: Option<contract::storage::StorageUsage>,
     /// Replaces the configured policy if the log has none, and its accounts suggest that the room was closed.
     inferred_policy: Option<AccessPolicy>,
+    /// Whether that disk or store is short of space. The directory shard has the shortages of the other nodes.
+    pub(crate) storage_shortage: Option<chat_state::command::StorageShortage>,
     backlog: Backlog,
 }
 
@@ -76,6 +78,7 @@ impl RoomView {
             read_only: None,
             storage_usage: None,
             inferred_policy: None,
+            storage_shortage: None,
             backlog: Backlog::default(),
         }
     }

@@ -68,7 +68,7 @@ pub(crate) fn complete_sign_in<Who>(cx: &mut CommandContext<'_, Who>, signed_in:
         return reply_signed_in(cx, &account, &via);
     }
     // The first sign-in with an identity provider creates the account.
-    if let Some(reason) = cx.room.room_full_reason().filter(|_| account.is_none()) {
+    if let Some(reason) = cx.room.out_of_memory_reason().filter(|_| account.is_none()) {
         cx.audit_failed_sign_in(&signed_in.account, REJECTED);
         return reply_not_signed_in(cx, &CheckPurpose::SignIn(via), reason);
     }

@@ -1,6 +1,7 @@
 //! Input about the node's load: memory pressure, backlogs, and requests to move clients to other nodes.
 
-use contract::storage::StorageUsage;
+use chat_state::command::StorageShortage;
+use contract::storage::{SpaceLevel, StorageUsage};
 
 use crate::{relocation::ShedClients, room::backpressure::MemoryPressure, types::Now, worker::Worker};
 
@@ -26,6 +27,15 @@ impl Worker {
 
     pub fn set_storage_usage(&mut self, usage: StorageUsage) {
         self.room.storage_usage = Some(usage);
+    }
+
+    /// Sets how much space is left on this node's disk or in its store.
+    pub fn set_storage_level(&mut self, level: SpaceLevel) {
+        self.room.storage_shortage = match level {
+            SpaceLevel::Enough => None,
+            SpaceLevel::Low => Some(StorageShortage::Low),
+            SpaceLevel::Full => Some(StorageShortage::Full),
+        };
     }
 
     /// Returns the error message if any shard is rejecting messages because of overload.

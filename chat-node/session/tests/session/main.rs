@@ -16,6 +16,7 @@ mod large_channels;
 mod layers;
 mod lost_sessions;
 mod low_memory;
+mod low_storage;
 mod managed_accounts;
 mod outages;
 mod push;

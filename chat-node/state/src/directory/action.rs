@@ -12,7 +12,7 @@ use crate::{
     command::{
         AttachSession, Attestation, AttestedUser, Credentials, DisconnectAction, FileCommand, Fingerprint,
         HostKey, IdentityHash, MemoryShortage, OpenSession, PasswordKeys, Preference, ProviderProfile,
-        PushCommand, QuitCause, TokenHash, UserModes,
+        PushCommand, QuitCause, StorageShortage, TokenHash, UserModes,
     },
     ids::{AccountNumber, Generation, MemberId, Position, SessionId, ShardId, UserId},
 };
@@ -95,6 +95,7 @@ pub enum DirectoryAction<'a> {
         user: UserId,
     },
     SetMemoryShortage(Option<MemoryShortage>),
+    SetStorageShortage(Option<StorageShortage>),
     File(&'a FileCommand),
     Push(&'a PushCommand),
 }

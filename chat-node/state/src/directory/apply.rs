@@ -160,7 +160,12 @@ impl Directory {
             DirectoryAction::ConfirmErasure { users } => self.confirm_erasure(users),
             DirectoryAction::Attest { identity, attestation } => self.attest(identity, attestation),
             DirectoryAction::RevokeServerOperator { user } => self.revoke_server_operator(user),
-            DirectoryAction::SetMemoryShortage(shortage) => self.set_memory_shortage(node, shortage),
+            DirectoryAction::SetMemoryShortage(shortage) => {
+                super::shortages::set_shortage(&mut self.memory_shortages, node, shortage)
+            }
+            DirectoryAction::SetStorageShortage(shortage) => {
+                super::shortages::set_shortage(&mut self.storage_shortages, node, shortage)
+            }
             DirectoryAction::File(command) => {
                 self.files.apply(command, self.state.common.time_ms).map(|()| (None, EventKind::Noted))
             }

@@ -11,7 +11,7 @@
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
-//! - Nodes that are short of memory: `memory_shortages.rs`.
+//! - Nodes that are short of memory or storage: `shortages.rs`.
 //! - Uploaded files: `files.rs`.
 //! - Push notifications: `push.rs`.
 
@@ -34,7 +34,6 @@ mod former_users;
 mod hidden_hosts;
 mod mailboxes;
 mod managed_accounts;
-mod memory_shortages;
 mod nodes;
 mod preferences;
 mod profiles;
@@ -45,6 +44,7 @@ mod server_bans;
 mod server_operators;
 mod sessions;
 mod shared_password;
+mod shortages;
 mod snapshot;
 mod stored_commands;
 mod suspensions;
@@ -61,8 +61,12 @@ use chat_features::{Feature, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use self::{
-    access_sources::AccessSources, away::AwaySessions, detached_sessions::DetachedSessions,
-    memory_shortages::MemoryShortages, preferences::Preferences, profiles::Profiles,
+    access_sources::AccessSources,
+    away::AwaySessions,
+    detached_sessions::DetachedSessions,
+    preferences::Preferences,
+    profiles::Profiles,
+    shortages::{MemoryShortages, StorageShortages},
 };
 pub use self::{
     accounts::{Account, AccountKind, Accounts},
@@ -118,6 +122,7 @@ pub struct Directory {
     profiles: Profiles,
     files: FileList,
     memory_shortages: MemoryShortages,
+    storage_shortages: StorageShortages,
     access_sources: AccessSources,
     pub(crate) replay_buffer: ReplayBuffer,
     /// Maps each case-folded nick to its owner, including users that are being removed from the room. Rebuilt
@@ -279,6 +284,7 @@ impl Directory {
             profiles: Profiles::default(),
             files: FileList::default(),
             memory_shortages: MemoryShortages::new(),
+            storage_shortages: StorageShortages::new(),
             access_sources: AccessSources::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             nicks: SharedMap::default(),

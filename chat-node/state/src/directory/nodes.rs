@@ -87,6 +87,7 @@ impl Directory {
         let Some(node) = self.state.nodes.remove(&incarnation) else { return Vec::new() };
         self.state.common.producers.drop_node(incarnation);
         self.memory_shortages.remove(&incarnation);
+        self.storage_shortages.remove(&incarnation);
         self.state.ended_incarnations.push((node.member, node.nonce));
         if self.state.ended_incarnations.len() > MAX_ENDED_INCARNATIONS {
             self.state.ended_incarnations.remove(0);

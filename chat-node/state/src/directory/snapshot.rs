@@ -7,8 +7,12 @@ use chat_features::{Feature, FeatureLevel};
 use crate::{
     directory::{
         Accounts, DataId, Directory, FileList, HiddenHosts, ServerBans, State, Tolerance,
-        access_sources::AccessSources, away::AwaySessions, detached_sessions::DetachedSessions,
-        memory_shortages::MemoryShortages, preferences::Preferences, profiles::Profiles,
+        access_sources::AccessSources,
+        away::AwaySessions,
+        detached_sessions::DetachedSessions,
+        preferences::Preferences,
+        profiles::Profiles,
+        shortages::{MemoryShortages, StorageShortages},
     },
     event::Event,
     ids::{Index, Lineage, Position},
@@ -36,6 +40,7 @@ pub struct Snapshot {
     profiles: Profiles,
     files: FileList,
     memory_shortages: MemoryShortages,
+    storage_shortages: StorageShortages,
     access_sources: AccessSources,
     replay_buffer: ReplayBuffer,
 }
@@ -165,6 +170,9 @@ impl Snapshot {
         if self.level().supports(Feature::ReplicatedAccess) {
             encode_extension(&mut bytes, &self.access_sources);
         }
+        if self.level().supports(Feature::StorageShortages) {
+            encode_extension(&mut bytes, &self.storage_shortages);
+        }
         bytes
     }
 }
@@ -184,6 +192,7 @@ impl Directory {
             profiles: self.profiles.clone(),
             files: self.files.clone(),
             memory_shortages: self.memory_shortages.clone(),
+            storage_shortages: self.storage_shortages.clone(),
             access_sources: self.access_sources.clone(),
             replay_buffer: self.replay_buffer.clone(),
         }
@@ -224,6 +233,7 @@ impl Directory {
         (accounts.suspensions, accounts.token_cutoffs, accounts.shared_password_guests) =
             decode_extension(level.supports(Feature::AccessRevocation), &mut added)?;
         let access_sources = decode_extension(level.supports(Feature::ReplicatedAccess), &mut added)?;
+        let storage_shortages = decode_extension(level.supports(Feature::StorageShortages), &mut added)?;
         accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));
@@ -256,6 +266,7 @@ impl Directory {
             profiles,
             files,
             memory_shortages,
+            storage_shortages,
             access_sources,
             replay_buffer,
             nicks,

@@ -144,6 +144,7 @@ impl<'a> From<&'a DirectoryCommand> for DirectoryAction<'a> {
             }
             Stored::Attach(attach) => Self::Attach(attach),
             Stored::SetMemoryShortage(shortage) => Self::SetMemoryShortage(*shortage),
+            Stored::SetStorageShortage(shortage) => Self::SetStorageShortage(*shortage),
             Stored::File(command) => Self::File(command),
             Stored::Push(command) => Self::Push(command),
             Stored::RegisterNode { member, nonce, level } => {

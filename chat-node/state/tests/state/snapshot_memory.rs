@@ -5,7 +5,7 @@ use std::io;
 use allocation_counter::measure;
 use chat_state::{
     channels::ChannelShard,
-    command::{Command, CommonCommand, DirectoryCommand, MemoryShortage},
+    command::{Command, CommonCommand, DirectoryCommand, MemoryShortage, StorageShortage},
     directory::Directory,
 };
 
@@ -63,15 +63,19 @@ fn decoding_a_snapshot_needs_little_more_than_the_decoded_state() {
 }
 
 #[test]
-fn a_memory_shortage_survives_a_snapshot_and_ends_with_its_node() {
+fn a_shortage_survives_a_snapshot_and_ends_with_its_node() {
     let (mut room, node) = Room::small();
     let other = room.register(2, 2);
     room.raise_level(node);
     expect_event(
         room.propose_to_directory(other, DirectoryCommand::SetMemoryShortage(Some(MemoryShortage::Full))),
     );
+    expect_event(
+        room.propose_to_directory(other, DirectoryCommand::SetStorageShortage(Some(StorageShortage::Low))),
+    );
     room.directory = Directory::restore(&room.directory.encode_state()).unwrap();
     assert_eq!(*room.directory.memory_shortages(), [(other, MemoryShortage::Full)].into());
+    assert_eq!(*room.directory.storage_shortages(), [(other, StorageShortage::Low)].into());
     expect_event(room.propose_as_node(node, DIRECTORY, Command::Common(CommonCommand::DropNode(other))));
-    assert!(room.directory.memory_shortages().is_empty());
+    assert!(room.directory.memory_shortages().is_empty() && room.directory.storage_shortages().is_empty());
 }

@@ -12,7 +12,7 @@ pub(crate) struct MemoryTracker(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// The usage that `INFO` last reported, plus the uploads since then. `None` if the server does not report it.
+    /// The usage that `INFO` last reported, plus the uploads and entries since then. `None` if the server does not report it.
     usage: Option<StorageUsage>,
     /// Whether the latest heartbeat or upload found the server at its limit. This does not depend on `INFO`.
     is_full: bool,
@@ -44,7 +44,7 @@ impl MemoryTracker {
         self.state().is_full = is_full;
     }
 
-    pub(crate) fn subtract_upload(&self, bytes: usize) {
+    pub(crate) fn record_write(&self, bytes: usize) {
         if let Some(usage) = &mut self.state().usage {
             usage.used_bytes = usage.used_bytes.saturating_add(bytes as u64);
         }

@@ -254,6 +254,7 @@ impl ValkeyReader {
         self.wait_for_replicas(connection, &after).await?;
         self.connections.set_last_read(after.iter().map(|(index, _)| *index).collect());
         self.last_read = after;
+        self.connections.memory.record_write(all.iter().map(|entry| entry.payload.len()).sum());
         Ok(all)
     }
 

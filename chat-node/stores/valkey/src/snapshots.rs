@@ -147,7 +147,7 @@ pub(crate) async fn upload(
     bytes: &[u8],
 ) -> Result<bool, RedisError> {
     let Connections { keys, memory, .. } = connections;
-    memory.subtract_upload(bytes.len());
+    memory.record_write(bytes.len());
     let mut set = redis::cmd("SET");
     set.arg(key).arg(bytes).arg("EX").arg(UPLOAD_TTL_SECONDS).arg("NX");
     let added: Option<String> = match set.query_async(connection).await {

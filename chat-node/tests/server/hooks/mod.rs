@@ -64,7 +64,7 @@ impl Response {
     }
 
     #[track_caller]
-    fn assert_error(&self, status: u16, text: &str) {
+    pub(crate) fn assert_error(&self, status: u16, text: &str) {
         assert!(self.status == status && self.body.contains(text), "{self:?}");
         let retry_after = self.head.lines().find_map(|line| line.strip_prefix("retry-after: ")?.parse().ok());
         assert_eq!(matches!(retry_after, Some(1..=60_u32)), status == 503, "{self:?}");

@@ -1,23 +1,15 @@
 //! Rooms whose disks or store are full, also across restarts.
 
-use std::{
-    fs::{self, File},
-    io::Write,
-    net::SocketAddr,
-    os::unix::fs::symlink,
-    path::{Path, PathBuf},
-    thread,
-    time::Duration,
-};
+use std::{net::SocketAddr, path::Path, thread, time::Duration};
 
+use contract::status::STORAGE_FULL_REASON;
 use fixtures::StoreServer;
-use harness::process::Process;
 
 use super::{ResumableClient, assert_unready, wait_until_ready};
 use crate::{
     backup::commands::{restore_command, run_command},
     client::Client,
-    disk::small_disk_wrapper,
+    disk::SmallDisk,
     no_space::{connect_writer, fill_permanently},
     node::{NO_RATE_LIMIT, Node, Signal, StartingNode, eventually, node_command, temp_dir, wait_until},
     room::{Room, config_with, join_lounge, try_status},
@@ -31,46 +23,24 @@ const BACKUPS_YAML: &str = "listeners: {backupsOnAdmin: true}\n";
 const CHANNEL_YAML: &str = "chat: {channels: [{name: '#lounge'}]}\n";
 const LOCAL_LOG_YAML: &str = "log: {local: {shards: 2}}\n";
 
-/// A small file system that outlives its node's process.
-struct SmallDisk {
-    filler: PathBuf,
-    _namespace_holder: Process,
-}
-
-impl SmallDisk {
-    fn mount(data: &Path, size_mib: u32) -> Self {
-        let mount_point = data.with_extension("disk");
-        let mut command = small_disk_wrapper(&mount_point, size_mib);
-        command.args(["sh", "-c", "mkdir \"$0/data\" && exec sleep 600"]).arg(&mount_point);
-        let holder = Process::start(&mut command).expect("started");
-        let root = PathBuf::from(format!("/proc/{}/root{}", holder.id(), mount_point.display()));
-        wait_until("the disk is mounted", || root.join("data").exists());
-        symlink(root.join("data"), data).expect("linked");
-        Self { filler: root.join("filler"), _namespace_holder: holder }
-    }
-
-    fn fill(&self) {
-        let mut file = File::create(&self.filler).expect("created");
-        while file.write_all(&[0; 4096]).is_ok() {}
-    }
-
-    fn free(&self) {
-        fs::remove_file(&self.filler).expect("removed");
-    }
-}
-
-/// Sends large messages to use up the log's preallocated space, until `is_full` has returned `true` for
-/// [`MESSAGES_AFTER_FULL`] of them. Returns the text of the last acknowledged message.
+/// Uses up the log's preallocated space, until `is_full` has returned `true` for [`MESSAGES_AFTER_FULL`] writes. Returns
+/// the text of the last acknowledged message.
+///
+/// A room rejects messages before its log is full, so changes of the away message fill the rest.
 fn flood(node: &Node, channel: &str, is_full: impl Fn() -> bool) -> String {
     let mut client = Client::tcp(node).register("flooder", "message-tags echo-message");
     client.join(channel);
     client.disable_retries();
     let mut acknowledged = String::new();
     let mut sent_while_full = 0;
-    for number in 0..10_000 {
+    for number in 0..20_000 {
         let text = format!("flood {number}.");
         client.send(&format!("@+filler={} PRIVMSG {channel} :{text}", "x".repeat(4000)));
-        if !client.wait_any(&[&text, "FAIL "]).contains("FAIL ") {
+        let reply = client.wait_any(&[&text, "FAIL "]);
+        if reply.contains(STORAGE_FULL_REASON) {
+            client.send(&format!("AWAY :{text} {}", "x".repeat(400)));
+            client.wait_any(&[" 306 ", "FAIL "]);
+        } else if !reply.contains("FAIL ") {
             acknowledged = text;
         }
         sent_while_full += usize::from(is_full());
@@ -87,7 +57,8 @@ fn has_logged_full_disk(node: &Node) -> bool {
 
 fn wait_until_reported_full(admin: SocketAddr) {
     wait_until("the status says what is full", || {
-        try_status(admin).is_some_and(|status| status.reason.contains("is full"))
+        try_status(admin)
+            .is_some_and(|status| status.reason.contains("is full") && status.reason != STORAGE_FULL_REASON)
     });
 }
 

@@ -2,6 +2,7 @@
 //! acknowledging it.
 
 use api::{names, quantity};
+use contract::history_size::MIB;
 use k8s_openapi::{
     api::{
         apps::v1::{
@@ -28,12 +29,17 @@ use crate::{
 const SERVER_BINARY: &str = "redis-server";
 const AUTH_DIRECTORY: &str = "/etc/chat-store";
 const DATA_DIRECTORY: &str = "/data";
-/// Valkey memory budget for each shard of the room's log, in MiB.
-///
-/// It covers the shard's message history and its log entries since the second-latest snapshot. The directory
-/// shard, which stores users and accounts, gets the same budget. When the total is exceeded, Valkey rejects
-/// writes and the chat nodes report the error.
+/// Default memory for Valkey's data, in MiB for each shard of the room's log, including the directory shard.
 const MEMORY_PER_SHARD_MIB: u32 = 128;
+/// Growth of the append-only file, in percent, at which the server rewrites it.
+const REWRITE_GROWTH_PERCENT: u32 = 50;
+/// The server's default for the size below which it does not rewrite the append-only file, in MiB.
+const DEFAULT_REWRITE_MIN_MIB: u32 = 64;
+/// Size of the volume as a multiple of the data. A rewrite needs 2.5 times the data: the grown file and its
+/// replacement. The rest is for the writes in the meantime. The server exits if its volume is full.
+const VOLUME_FACTOR: u32 = 3;
+/// Lower bound of `maxmemory`, in MiB. With less, the log alone would fill the store between two snapshots.
+const MIN_MAX_MEMORY_MIB: u32 = 32;
 /// Memory that the Valkey process needs in addition to its data, in MiB.
 const SERVER_OVERHEAD_MIB: u32 = 128;
 /// Failure threshold of the startup probe. At one probe per second, the server has 30 minutes to load its
@@ -78,7 +84,7 @@ pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &
             volume_claim_templates: Some(vec![volumes::claim_template(
                 names::store_labels(&room.name),
                 store.class_name.as_ref(),
-                &store.size,
+                build_inputs.store_template_size.as_ref().unwrap_or(&store.size),
             )]),
             ..StatefulSetSpec::default()
         },
@@ -111,7 +117,9 @@ fn pod_template(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -
 }
 
 fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> Container {
-    let max_memory_mib = managed_store_max_memory_mib(room);
+    let resources = resources(room, build_inputs.needs_store_cpu_limit);
+    let max_memory_mib =
+        max_memory_mib(build_inputs.store_volume_size.as_ref().unwrap_or(&store.size), &resources);
     Container {
         name: names::STORE_CONTAINER.into(),
         image: Some(store.image.clone()),
@@ -120,7 +128,7 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
         args: Some(arguments(max_memory_mib)),
         working_dir: Some(DATA_DIRECTORY.into()),
         ports: Some(vec![node_pod::container_port("store", PORT)]),
-        resources: Some(resources(room, max_memory_mib, build_inputs)),
+        resources: Some(resources),
         startup_probe: Some(probe(1, STARTUP_FAILURE_THRESHOLD)),
         liveness_probe: Some(probe(10, 3)),
         readiness_probe: Some(probe(1, 1)),
@@ -138,13 +146,14 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
 ///
 /// The user's values from `spec.podTemplate` are merged over these defaults later. The defaults are adjusted
 /// so that no request then exceeds its limit.
-fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> ResourceRequirements {
+fn resources(room: &Room, needs_cpu_limit: bool) -> ResourceRequirements {
     let overrides = pod_overrides::find_container(&room.pod_template, names::STORE_CONTAINER);
     let overrides = overrides.and_then(|container| container.resources.clone()).unwrap_or_default();
     let quantity = |text: &str| Quantity(text.into());
+    let data_mib = MEMORY_PER_SHARD_MIB * (u32::from(room.config.log.shards()) + 1);
     // Twice the data size leaves room for a copy while the server rewrites its append-only file.
-    let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_OVERHEAD_MIB)));
-    let cpu = build_inputs.needs_store_cpu_limit.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
+    let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * data_mib + SERVER_OVERHEAD_MIB)));
+    let cpu = needs_cpu_limit.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
     let raise_to_request = |(name, limit): (String, Quantity)| {
         let request = overrides.requests.as_ref().and_then(|requests| requests.get(&name));
         let larger =
@@ -161,9 +170,23 @@ fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> Re
     resources
 }
 
-/// Returns the `maxmemory` setting of the operator-managed Valkey server, in MiB.
+/// Returns the `maxmemory` setting of the operator-managed Valkey server, in MiB, once its volume has the size in the
+/// spec. Returns 0 if the room has no such server.
 pub(crate) fn managed_store_max_memory_mib(room: &Room) -> u32 {
-    MEMORY_PER_SHARD_MIB * (u32::from(room.config.log.shards()) + 1)
+    room.managed_store().map_or(0, |store| max_memory_mib(&store.size, &resources(room, false)))
+}
+
+/// Returns the most data, in MiB, that fits both on the volume and in the container's memory limit.
+///
+/// The chat nodes know `maxmemory`, and stop accepting messages before it is reached. They cannot see the other limits.
+fn max_memory_mib(volume_size: &Quantity, resources: &ResourceRequirements) -> u32 {
+    let mib = |size: &Quantity| u32::try_from(quantity::parse_bytes(&size.0)? / MIB).ok();
+    // Kubernetes treats a limit of zero as no limit.
+    let limit_mib =
+        resources.limits.as_ref().and_then(|limits| mib(limits.get("memory")?)).filter(|mib| *mib > 0);
+    let in_memory = limit_mib.map_or(u32::MAX, |limit| (limit - SERVER_OVERHEAD_MIB.min(limit / 4)) / 2);
+    let on_volume = mib(volume_size).unwrap_or(u32::MAX) / VOLUME_FACTOR;
+    in_memory.min(on_volume).max(MIN_MAX_MEMORY_MIB)
 }
 
 /// Returns the command-line arguments of the Valkey server, which load its password and make writes durable.
@@ -173,6 +196,8 @@ fn arguments(max_memory_mib: u32) -> Vec<String> {
         ("--dir", DATA_DIRECTORY.into()),
         ("--appendonly", "yes".into()),
         ("--appendfsync", "always".into()),
+        ("--auto-aof-rewrite-percentage", REWRITE_GROWTH_PERCENT.to_string()),
+        ("--auto-aof-rewrite-min-size", format!("{}mb", DEFAULT_REWRITE_MIN_MIB.min(max_memory_mib))),
         ("--maxmemory", format!("{max_memory_mib}mb")),
         ("--maxmemory-policy", "noeviction".into()),
         // The append-only file is the only persistence; a failed dump would stop writes.

@@ -292,6 +292,13 @@ pub fn plan(
         certificates_hash,
         revision: config_reload::config_revision(room, observed.objects.config_map.as_deref(), now),
         claim_template: storage::existing_claim_template(room, observed),
+        store_template_size: observed
+            .objects
+            .store_stateful_set
+            .as_deref()
+            .and_then(storage::template_size)
+            .cloned(),
+        store_volume_size: storage::store_volume_size(room, observed),
         needs_store_cpu_limit: needs_store_cpu_limit(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
         is_history_under_replicated: view
@@ -334,7 +341,8 @@ pub fn plan(
         .or(before_storage)
         .or_else(|| storage::resize_step(room, observed))
         .or(after_storage)
-        .or_else(|| config_reload::restart_stale_node(view, observed, now));
+        .or_else(|| config_reload::restart_stale_node(view, observed, now))
+        .or_else(|| storage::resize_store_step(room, observed));
     let step = release_claims
         .or_else(|| claim_ownership::adopt_step(chat_room, observed, view, now))
         .or(while_awake.filter(|_| is_awake));

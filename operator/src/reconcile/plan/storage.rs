@@ -2,14 +2,18 @@
 //!
 //! The volume claim template of a StatefulSet is immutable. The PVCs are therefore expanded first, one at a
 //! time, so that an excessive size affects only one PVC. The StatefulSet is then deleted without its pods and
-//! recreated with the new template, and adopts the pods.
+//! recreated with the new template, and adopts the pods. The managed store's StatefulSet keeps its template, because it
+//! has only one PVC.
 
 use std::sync::Arc;
 
 use api::{names, quantity};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
-    api::core::v1::{PersistentVolumeClaim, Pod},
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{PersistentVolumeClaim, Pod},
+    },
     apimachinery::pkg::api::resource::Quantity,
 };
 use kube::ResourceExt;
@@ -40,7 +44,7 @@ pub fn awaits_scheduler(claim: &PersistentVolumeClaim, now: Timestamp) -> bool {
 pub(super) fn existing_claim_template(room: &Room, observed: &Observed) -> Option<Volume> {
     let class = storage_class::claims::template_class(observed)?;
     Some(Volume {
-        size: existing_template_size(observed)?.clone(),
+        size: template_size(observed.objects.stateful_set.as_deref()?)?.clone(),
         class_name: (!class.is_empty()).then(|| class.to_owned()),
         retain: room.volume()?.retain,
     })
@@ -49,30 +53,22 @@ pub(super) fn existing_claim_template(room: &Room, observed: &Observed) -> Optio
 /// Returns the next step in resizing the room's volumes to the size in the spec, if any.
 pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
     let volume = room.volume()?;
-    let desired = quantity::parse_milli(&volume.size.0)?;
-    let is_smaller = |size: &Quantity| quantity::parse_milli(&size.0).is_some_and(|size| size < desired);
     let claims = observed.claims.iter().map(AsRef::as_ref);
-    let mut claims = claims.filter(|claim: &&PersistentVolumeClaim| {
+    let claims = claims.filter(|claim: &&PersistentVolumeClaim| {
         // The replacement of an outdated PVC gets the new size. The old StorageClass may not allow expansion.
         let stays = claim.metadata.deletion_timestamp.is_none()
             && !storage_class::claims::is_outdated(claim, volume, observed);
         stays && is_claim_in_use(claim, &room.name, observed)
     });
-    if let Some(step) = claims.clone().find_map(|claim| cancel_expansion_step(claim, &volume.size)) {
+    let claims: Vec<_> = claims.collect();
+    if let Some(step) = resize_claim_step(&claims, &volume.size) {
         return Some(step);
     }
-    if claims.clone().any(|claim| is_expanding(claim, &volume.size)) {
+    if claims.iter().any(|claim| is_expanding(claim, &volume.size)) {
         return None;
     }
-    // A PVC can be bound to a volume that is larger than its request.
-    let is_too_small = |claim: &&PersistentVolumeClaim| {
-        requested_size(claim).is_some_and(is_smaller) && capacity(claim).is_none_or(is_smaller)
-    };
-    if let Some(claim) = claims.find(is_too_small) {
-        return Some(Step::ExpandVolume { target: Target::from_object(claim), size: volume.size.0.clone() });
-    }
     let set = observed.objects.stateful_set.as_deref()?;
-    let template = existing_template_size(observed)?;
+    let template = template_size(set)?;
     // A recreated StatefulSet has only one template, so the rollout of that template must be
     // complete.
     let is_due = set.metadata.deletion_timestamp.is_none()
@@ -83,6 +79,44 @@ pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
         target: Target::from_object(set),
         because: RecreateReason::ClaimSize,
     })
+}
+
+/// Returns the next step in resizing the managed store's volume to the size in the spec, if any.
+pub(super) fn resize_store_step(room: &Room, observed: &Observed) -> Option<Step> {
+    let claim = observed.store_claim.as_deref().filter(|claim| {
+        claim.metadata.deletion_timestamp.is_none()
+            && capacity(claim).is_some()
+            && is_claim_in_use(claim, &room.name, observed)
+    })?;
+    resize_claim_step(&[claim], &room.managed_store()?.size)
+}
+
+/// Returns a step that changes the request of one of `claims` towards `size`. Expands one PVC at a time.
+fn resize_claim_step(claims: &[&PersistentVolumeClaim], size: &Quantity) -> Option<Step> {
+    if let Some(step) = claims.iter().find_map(|claim| cancel_expansion_step(claim, size)) {
+        return Some(step);
+    }
+    if claims.iter().any(|claim| is_expanding(claim, size)) {
+        return None;
+    }
+    let desired = quantity::parse_milli(&size.0)?;
+    let is_smaller = |size: &Quantity| quantity::parse_milli(&size.0).is_some_and(|size| size < desired);
+    // A PVC can be bound to a volume that is larger than its request.
+    let too_small = claims.iter().find(|claim| {
+        requested_size(claim).is_some_and(is_smaller) && capacity(claim).is_none_or(is_smaller)
+    })?;
+    Some(Step::ExpandVolume { target: Target::from_object(*too_small), size: size.0.clone() })
+}
+
+/// Returns the size up to which the managed store may use its volume, or `None` if it has no volume yet.
+///
+/// The PVC of an earlier room may be larger than the spec says. A larger volume than the PVC requests does not count,
+/// so that the store is not restarted right after its volume was provisioned.
+pub(super) fn store_volume_size(room: &Room, observed: &Observed) -> Option<Quantity> {
+    let claim = observed.store_claim.as_deref()?;
+    let milli = |size: &&Quantity| quantity::parse_milli(&size.0);
+    let wanted = std::cmp::max_by_key(&room.managed_store()?.size, requested_size(claim)?, milli);
+    Some(std::cmp::min_by_key(wanted, capacity(claim)?, milli).clone())
 }
 
 /// Returns a step that deletes an empty PVC of an earlier room, if its StorageClass differs from the spec and its pod
@@ -168,14 +202,14 @@ pub fn capacity(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.status.as_ref()?.capacity.as_ref()?.get("storage")
 }
 
-fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
-    let set = observed.objects.stateful_set.as_deref()?;
+/// Returns the size in a StatefulSet's volume claim template.
+pub(super) fn template_size(set: &StatefulSet) -> Option<&Quantity> {
     let template = set.spec.volume_claim_templates.as_ref()?.first()?;
     requested_size(template)
 }
 
-/// Returns whether a PVC is in use by the restore Job or by a chat node pod that is neither terminating
-/// nor stranded.
+/// Returns whether a PVC is in use by the restore Job, by the managed store, or by a chat node pod that is neither
+/// terminating nor stranded.
 ///
 /// Only these PVCs are expanded. Expanding a volume that is not mounted, or is on a dead Kubernetes node,
 /// would never finish.
@@ -188,5 +222,8 @@ pub fn is_claim_in_use(claim: &PersistentVolumeClaim, room: &str, observed: &Obs
     };
     let is_restore_target =
         observed.backups.restore.is_some() && claim.name_any() == names::pvc(&names::pod(room, 0));
-    is_restore_target || observed.pods.iter().filter(is_active_node).any(mounts_claim)
+    let mut store_pods = observed.store_pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    is_restore_target
+        || store_pods.any(mounts_claim)
+        || observed.pods.iter().filter(is_active_node).any(mounts_claim)
 }

@@ -377,7 +377,8 @@ fn reconciling_reason(
         }
         return deployment_progress(deployment, desired_nodes(room, observed))
             .or_else(|| store_rollout_progress(observed, outcome))
-            .or_else(|| pending_settings_reason(observed));
+            .or_else(|| pending_settings_reason(observed))
+            .or_else(|| volumes::expansion_progress(room, observed));
     }
     let set = observed.objects.stateful_set.as_deref()?;
     stateful_set_progress(set)

@@ -33,6 +33,7 @@ mod redundancy;
 mod retention;
 pub mod room_events;
 mod sign_in;
+mod space;
 mod split_history;
 mod stateful;
 pub mod status;
@@ -113,7 +114,7 @@ pub async fn write(
 /// Returns the status to write, or `None` if no write is needed yet. If a write is postponed, also returns
 /// the delay after which to retry.
 ///
-/// A write is postponed if only counters (connections, history size) have changed. Such writes are limited to
+/// A write is postponed if only counters (connections, sizes) have changed. Such writes are limited to
 /// one per `counters::MIN_UPDATE_INTERVAL`.
 pub fn status_to_write(
     old: Option<&ChatRoomStatus>,
@@ -129,7 +130,10 @@ pub fn status_to_write(
         let mut pairs = old.nodes.iter().zip(&new_status.nodes);
         pairs.any(|(old, new)| counters::is_significant_change(old.connections, new.connections))
     };
-    let counters_changed = total_changed || old.history != new_status.history || node_changed();
+    let counters_changed = total_changed
+        || old.history != new_status.history
+        || old.storage != new_status.storage
+        || node_changed();
     let wait = old.counters_at.as_ref().map_or(Duration::ZERO, |at| {
         let since = now.duration_since(at.0).max(SignedDuration::ZERO).unsigned_abs();
         counters::MIN_UPDATE_INTERVAL.saturating_sub(since)
@@ -150,6 +154,7 @@ fn without_counters(status: &ChatRoomStatus) -> ChatRoomStatus {
     let mut status = status.clone();
     status.connections = 0;
     status.counters_at = None;
+    status.storage = None;
     if let Some(history) = &mut status.history {
         history.size.clear();
         for node in &mut history.nodes {

@@ -121,6 +121,8 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::REDUNDANCY_LOST,
                 condition_types::FAILOVER_LIMITED,
                 condition_types::MEMORY_LIMIT_LOW,
+                condition_types::MEMORY_PRESSURE,
+                condition_types::STORAGE_PRESSURE,
                 condition_types::AUTOSCALER_CONFLICT,
                 condition_types::DELETION_PENDING,
                 condition_types::HISTORY_LIMITED,

@@ -124,6 +124,8 @@ pub fn status(
     room_conditions.extend(deletion_pending);
     let (history, history_limited) = super::history::history_status(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
+    room_conditions.extend(super::space::storage_pressure_condition(chat_room, observed));
+    room_conditions.extend(super::space::memory_pressure_condition(chat_room, observed));
     room_conditions.extend(super::damaged_history::history_damaged_condition(chat_room, observed, view));
     room_conditions.extend(super::certificates::expiring_condition(chat_room, observed, now));
     let restore = restore::restore_result(chat_room, observed);
@@ -212,6 +214,7 @@ pub fn status(
         last_archive_gap: super::log_archive::last_gap(chat_room, observed),
         restore,
         history,
+        storage: super::space::storage_status(chat_room, observed),
         pending_deletions,
         nodes: nodes.rows,
         condition_details,

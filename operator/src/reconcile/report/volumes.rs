@@ -30,20 +30,19 @@ pub(super) fn min_allowed_size(observed: &Observed) -> Option<String> {
     let milli = |size: &&Quantity| quantity::parse_milli(&size.0);
     let fulfilled =
         |claim| [storage::requested_size(claim)?, storage::capacity(claim)?].into_iter().min_by_key(milli);
-    let largest = observed.claims.iter().map(Arc::as_ref).filter_map(fulfilled).max_by_key(milli);
-    (!observed.claims.is_empty()).then(|| largest.map_or_else(|| "0".into(), |size| size.0.clone()))
+    let largest = observed.all_claims().map(Arc::as_ref).filter_map(fulfilled).max_by_key(milli);
+    observed.all_claims().next().map(|_| largest.map_or_else(|| "0".into(), |size| size.0.clone()))
 }
 
 pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<ReasonAndMessage> {
     let rejection = outcome.rejected_expansion.as_ref()?;
+    let (size, field) = room.volume_size()?;
     Some(ReasonAndMessage::new(
         condition_types::GROWTH_REFUSED,
         format!(
-            "{} cannot be expanded to {}: {}. Set spec.mode.stateful.storage.size back to status.volumeSize, or \
+            "{} cannot be expanded to {}: {}. Set {field} back to status.volumeSize, or \
              allow volume expansion in the StorageClass",
-            rejection.object,
-            room.volume()?.size.0,
-            rejection.message
+            rejection.object, size.0, rejection.message
         ),
     ))
 }
@@ -51,9 +50,9 @@ pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<Reaso
 /// Returns the reason and message for the `Reconciling` condition while a PVC is being expanded, or `None` if
 /// no expansion is in progress.
 pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
-    let size = &room.volume()?.size;
+    let (size, _) = room.volume_size()?;
     let mut used =
-        observed.claims.iter().filter(|claim| storage::is_claim_in_use(claim, &room.name, observed));
+        observed.all_claims().filter(|claim| storage::is_claim_in_use(claim, &room.name, observed));
     let claim = used.find(|claim| storage::is_expanding(claim, size))?;
     let name = claim.name_any();
     let pod = name.trim_start_matches(&names::pvc(""));

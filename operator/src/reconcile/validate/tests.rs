@@ -98,6 +98,8 @@ fn config_round_trips_through_the_config_map() {
         revision: 7,
         certificates_hash: String::new(),
         claim_template: None,
+        store_template_size: None,
+        store_volume_size: None,
         replicas: 3,
         partition: 3,
     };
@@ -289,6 +291,8 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
             revision: 1,
             certificates_hash: String::new(),
             claim_template: None,
+            store_template_size: None,
+            store_volume_size: None,
             traffic_policy: None,
             is_upgrade: false,
             needs_store_cpu_limit: false,

@@ -61,7 +61,7 @@ fn a_limit_reaches_the_nodes_and_is_compared_with_memory_and_store() {
         assert_eq!(config.chat.history.max_bytes.as_deref(), limit.or(Some("1024Ti")));
         condition(&model, HISTORY_LIMITED).map(|found| found.message.clone())
     };
-    assert_eq!((with_limit(None), with_limit(Some("200Mi"))), (None, None));
+    assert_eq!((with_limit(None), with_limit(Some("100Mi"))), (None, None));
     let message = with_limit(Some("10Gi")).expect("a warning");
-    assert!(message.contains("20Gi of the managed store's memory, which has 640Mi"), "{message}");
+    assert!(message.contains("20Gi of the managed store's memory, which has 341Mi"), "{message}");
 }

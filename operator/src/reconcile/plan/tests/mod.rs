@@ -18,6 +18,7 @@ mod restart;
 mod restore_choice;
 mod retention;
 mod settings;
+mod space;
 mod split_history;
 mod stateful;
 mod stateless;

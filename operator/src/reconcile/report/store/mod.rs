@@ -8,7 +8,7 @@ use api::{
 };
 use contract::{
     process,
-    status::{Membership, NodeState, NodeStatus},
+    status::{Membership, NodeState, NodeStatus, STORAGE_FULL_REASON},
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -73,7 +73,8 @@ pub(super) fn has_opened_log(status: &NodeStatus) -> bool {
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
     let waits = !has_opened_log(status) && compatibility::has_store_error(status);
     let is_node_at_fault = status.is_stalled || compatibility::is_out_of_memory(status);
-    let is_refused = status.state == NodeState::ReadOnly && !is_node_at_fault;
+    let is_refused =
+        status.state == NodeState::ReadOnly && !is_node_at_fault && status.reason != STORAGE_FULL_REASON;
     (waits || is_refused).then(|| status.reason.clone())
 }
 

@@ -1,4 +1,4 @@
-//! Tells the other nodes whether this node is short of memory.
+//! Tells the other nodes whether this node is short of memory or storage.
 
 use chat_features::Feature;
 use chat_state::{
@@ -20,5 +20,20 @@ pub(super) fn report_memory_shortage(room: &RoomView, node: Incarnation, job_req
         job_requests.requested_at.remove(&Job::MemoryShortage(reported));
         let command = Command::Directory(DirectoryCommand::SetMemoryShortage(shortage));
         job_requests.request_once(Job::MemoryShortage(shortage), ShardId::DIRECTORY, command);
+    }
+}
+
+/// Like [`report_memory_shortage`], for the disk or store.
+pub(super) fn report_storage_shortage(
+    room: &RoomView,
+    node: Incarnation,
+    job_requests: &mut JobRequests<'_>,
+) {
+    let (directory, shortage) = (room.replicas.directory(), room.storage_shortage);
+    let reported = directory.storage_shortages().get(&node).copied();
+    if shortage != reported && directory.level().supports(Feature::StorageShortages) {
+        job_requests.requested_at.remove(&Job::StorageShortage(reported));
+        let command = Command::Directory(DirectoryCommand::SetStorageShortage(shortage));
+        job_requests.request_once(Job::StorageShortage(shortage), ShardId::DIRECTORY, command);
     }
 }

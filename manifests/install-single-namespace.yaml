@@ -75,6 +75,7 @@ rules:
   verbs:
   - list
   - watch
+  - patch
 - apiGroups:
   - chatroom.dev
   resources:

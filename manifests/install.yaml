@@ -74,6 +74,7 @@ rules:
   verbs:
   - list
   - watch
+  - patch
 - apiGroups:
   - chatroom.dev
   resources:

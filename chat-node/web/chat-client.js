@@ -332,7 +332,7 @@ export class ChatClient {
 
   acceptInvitation(channel, invitedAt) {
     if (this.state.buffers.get(keyOf(channel))?.joined) return this.select(keyOf(channel));
-    this.#sendCommand(this.lifetimes.joinLines([channel], false)[0], this.state.active, { invitedAt });
+    this.#sendCommand(this.lifetimes.automaticJoinLines([channel])[0], this.state.active, { invitedAt });
   }
 
   /** Closes a conversation, and leaves it if it is a channel. */

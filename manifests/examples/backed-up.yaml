@@ -18,10 +18,6 @@ spec:
   chat:
     channels:
     - name: "#archive"
-    history:
-      maxAge: 365d
-      maxBytes: 1Gi
-      maxMessages: 1000000
   mode:
     stateful:
       storage:

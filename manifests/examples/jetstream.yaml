@@ -9,10 +9,6 @@ spec:
     channels:
     - name: "#harbor"
       topic: Ships and weather
-    history:
-      maxAge: 365d
-      maxBytes: 1Gi
-      maxMessages: 1000000
   mode:
     stateless:
       store:

@@ -9,10 +9,6 @@ spec:
     channels:
     - name: "#forum"
       topic: A majority remembers.
-    history:
-      maxAge: 365d
-      maxBytes: 1Gi
-      maxMessages: 1000000
     motd: Welcome to the forum.
   mode:
     stateful:

@@ -509,9 +509,7 @@ spec:
                   accounts: {}
                   channels: []
                   hideAddresses: true
-                  history:
-                    maxAge: 7d
-                    maxMessages: 10000
+                  history: {}
                   limits:
                     awayLength: 200
                     channelLength: 64
@@ -791,7 +789,7 @@ spec:
                       required:
                         description: |-
                           Whether an account is required to connect. Defaults to true with `secretName` or `oidc`, and cannot be
-                          true without them. A room that has required accounts opens only with an explicit false.
+                          true without them. A room that once required accounts opens only with an explicit false.
                         type: boolean
                       secretName:
                         description: |-
@@ -959,14 +957,13 @@ spec:
                       change applies to new connections.
                     type: boolean
                   history:
-                    default:
-                      maxAge: 7d
-                      maxMessages: 10000
-                    description: Retention limits for message history.
+                    default: {}
+                    description: Retention limits for message history. Without them, messages are kept forever.
                     properties:
                       maxAge:
-                        default: 7d
-                        description: Maximum age of messages in the history, such as 7d. Older messages are deleted.
+                        description: |-
+                          Maximum age of messages in the history, such as 90d. Older messages are deleted. There is no limit by default, or with
+                          the highest value, 3650d.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
@@ -978,22 +975,23 @@ spec:
                         description: |-
                           Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
                           shard is full, it first deletes messages that were sent in excess of `maxSharePercent`, and then the
-                          oldest messages of its largest conversations. Defaults to 64Mi per shard.
+                          oldest messages of its largest conversations. There is no limit by default, or with the highest value, 1024Ti.
                         pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
                         type: string
                       maxMessages:
-                        default: 10000
-                        description: >-
-                          Maximum number of messages kept for each channel and for each direct
-                          conversation.
+                        description: |-
+                          Maximum number of messages kept for each channel and for each direct conversation. There is no limit by default, or
+                          with the highest value.
                         maximum: 10000000.0
                         minimum: 0.0
                         type: integer
                       maxSharePercent:
                         description: |-
-                          Percentage of `maxMessages` and `maxBytes` that one account or one address may write per hour. Further
-                          messages are delivered and stored too, but do not displace other users' messages, and are the first to be
-                          deleted when the history is full. 100 turns this protection off. Defaults to 5. Requires feature level 6.
+                          Share of the history that one writer may fill, in percent. Defaults to 5, and 100 turns this protection off.
+                          
+                          Of `maxMessages` and `maxBytes`, an account or address may write this share per hour. Its further messages are the first
+                          to be deleted. Without `maxBytes`, a writer may also fill this share of the storage per week. Beyond it, accounts and hooks
+                          are slowed down, and only the latest messages of guests are kept.
                         maximum: 100.0
                         minimum: 1.0
                         type: integer
@@ -2907,7 +2905,7 @@ spec:
                   resources:
                     description: |-
                       CPU, memory and ephemeral storage of the restore pod. Defaults to the limits of a chat node. Replaying a log
-                      archive needs up to twice `chat.history.maxBytes` of `ephemeral-storage`.
+                      archive needs up to twice the size of the replayed messages as `ephemeral-storage`.
                     properties:
                       limits:
                         additionalProperties:
@@ -3296,19 +3294,19 @@ spec:
                   operator's revision is not listed, the CRD is outdated and that operator makes no
                   changes.
                 properties:
+                  r1cdd63d7:
+                    default: true
+                    description: Always true.
+                    type: boolean
                   r23f452d1:
                     default: true
                     description: Always true.
                     type: boolean
-                  r45295086:
+                  r6b6aad5c:
                     default: true
                     description: Always true.
                     type: boolean
                   r7f8c1d3c:
-                    default: true
-                    description: Always true.
-                    type: boolean
-                  r9801931f:
                     default: true
                     description: Always true.
                     type: boolean
@@ -3490,7 +3488,7 @@ spec:
                 description: Size of the message history, as last reported by the nodes.
                 properties:
                   maxSize:
-                    description: Size limit currently in effect.
+                    description: Size limit currently in effect. 1024Ti means no limit.
                     type: string
                   nodes:
                     description: >-

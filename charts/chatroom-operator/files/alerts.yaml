@@ -191,7 +191,7 @@ groups:
             HistoryDamaged describes.
 
       - alert: ChatRoomDeletionPending
-        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type=~"DeletionPending|RetentionHeld"})
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type=~"DeletionPending|RetentionHeld", reason!="ChannelsDropped"})
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -6,6 +6,7 @@
   verbs:
   - list
   - watch
+  - patch
 - apiGroups:
   - chatroom.dev
   resources:

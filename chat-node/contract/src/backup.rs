@@ -21,6 +21,9 @@ pub const INCOMPLETE_QUERY: &str = "incomplete";
 ///
 /// The header is omitted if the room has no such ID.
 pub const DATA_ID_HEADER: &str = "chatroom-data-id";
+/// Environment variable with the name of the PersistentVolumeClaim that contains the backup directory.
+pub const VOLUME_VARIABLE: &str = "CHAT_BACKUP_VOLUME";
+
 /// Admin API path that receives a [`BackupLocation`] as JSON (PUT). It is served on the same ports as [`BACKUP_PATH`].
 pub const BACKUP_LOCATION_PATH: &str = "/v1/backup-location";
 /// Admin API path prefix for uploading the message history that `restore --without-history` skipped.

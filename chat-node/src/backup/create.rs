@@ -27,7 +27,7 @@ use chat_backup::{
 use chat_state::ids::{Lineage, Position};
 use clap::Args;
 use contract::{
-    backup::{BackupLocation, Report},
+    backup::{BackupLocation, Report, VOLUME_VARIABLE},
     duration::Span,
 };
 use jiff::Timestamp;
@@ -142,6 +142,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
             |name: &BackupName| drop(delete_expired(NewestBackup { name, lineage_ends: &[] }));
         take_backup(&nodes, &*folder, shared.label.as_ref(), recipients.as_ref(), before_storing)
     })?;
+    if let Some(uploads) = uploads.as_ref().filter(|uploads| uploads.totals.unreadable > 0) {
+        return Err(BackupError(format!(
+            "stored {}, but kept the expired backups, which may have the missing files\n{}",
+            folder.location(&name.to_string()),
+            uploads.describe()
+        )));
+    }
     let not_deleted = match delete_expired(NewestBackup { name: &name, lineage_ends: &lineage_ends }) {
         Err(error) => Some(error.to_string()),
         Ok(Some(last_copies)) => Some(last_copies),
@@ -190,6 +197,10 @@ pub(crate) fn report_location(
     let location = folder.location("");
     // Each spelling of a path would count as another directory. A URL has no canonical path.
     let location = fs::canonicalize(&location).map_or(location, |path| path.display().to_string());
+    // Every volume of a ChatRoom's backups is mounted at the same path.
+    let volume =
+        std::env::var(VOLUME_VARIABLE).map(|name| format!(" on the volume {name}")).unwrap_or_default();
+    let location = location + &volume;
     let oldest_ms =
         inventory.oldest_backup_time(newest).and_then(|time| u64::try_from(time.as_millisecond()).ok());
     let report = BackupLocation { location, oldest_ms };

@@ -14,7 +14,7 @@ use tokio::task;
 use super::{
     claims,
     error::RequestError,
-    links::{self, Links},
+    links::{self, CachedLinks, Links},
     slots::Slot,
 };
 use crate::admin::shared_state::SharedState;
@@ -75,17 +75,24 @@ impl AccessCheck<'_> {
             return Ok(());
         }
         let slot = Arc::new(slot);
-        let mut last_error = None;
-        // The first period needs few chunks of a long history, and usually has the message.
-        for times_ms in [links::times_of_last_use(&self.listed), links::ALL_TIMES_MS] {
-            let Links { messages, error } = self.find_links(times_ms, Arc::clone(&slot)).await?;
-            if self.is_granted_by(messages.clone()).await? {
-                self.shared_state.files.link_cache.insert(self.file, &messages);
-                return Ok(());
-            }
-            last_error = error;
+        let cache = &self.shared_state.files.link_cache;
+        // This period needs few chunks of a long history, and usually has the message. It is searched even if the cache is
+        // complete, because a message can be committed after the search that followed its claim.
+        let recent = self.find_links(links::times_of_last_use(&self.listed), Arc::clone(&slot)).await?;
+        if self.is_granted_by(recent.messages.clone()).await? {
+            cache.insert(self.file, CachedLinks { messages: recent.messages, complete_as_of_ms: None });
+            return Ok(());
         }
-        let Some(error) = last_error else { return Err(RequestError::NotFound) };
+        if recent.error.is_none() && self.is_cache_complete().await? {
+            return Err(RequestError::NotFound);
+        }
+        let Links { messages, error } = self.find_links(links::ALL_TIMES_MS, slot).await?;
+        let complete_as_of_ms = error.is_none().then_some(self.listed.last_used_ms);
+        cache.insert(self.file, CachedLinks { messages: messages.clone(), complete_as_of_ms });
+        if self.is_granted_by(messages).await? {
+            return Ok(());
+        }
+        let Some(error) = error else { return Err(RequestError::NotFound) };
         tracing::debug!(%error, "cannot search the history for a file's messages");
         Err(RequestError::Unavailable("older messages cannot be read. Try again".to_owned()))
     }
@@ -105,7 +112,20 @@ impl AccessCheck<'_> {
     }
 
     async fn is_granted_by_cache(&self) -> Result<bool, RequestError> {
-        self.is_granted_by(self.shared_state.files.link_cache.get(self.file)).await
+        self.is_granted_by(self.shared_state.files.link_cache.get(self.file).messages).await
+    }
+
+    /// Returns whether a search of the whole history would only repeat the cached messages.
+    ///
+    /// The cache has the latest message of each conversation. If one was deleted, an earlier message may replace it.
+    async fn is_cache_complete(&self) -> Result<bool, RequestError> {
+        let CachedLinks { messages, complete_as_of_ms } = self.shared_state.files.link_cache.get(self.file);
+        if complete_as_of_ms != Some(self.listed.last_used_ms) {
+            return Ok(false);
+        }
+        let are_retained = (self.shared_state.worker_pool)
+            .call(move |worker, _| messages.iter().all(|message| worker.retains_message(message)));
+        are_retained.await.ok_or_else(RequestError::shutting_down)
     }
 
     /// Returns whether the client can read one of the `messages` now.

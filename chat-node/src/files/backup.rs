@@ -10,6 +10,7 @@ use chat_state::{
     directory::FileList,
 };
 use contract::config::{LogConfig, NodeConfig};
+use jiff::Timestamp;
 use tokio::runtime::{self, Handle, Runtime};
 
 use super::{
@@ -21,6 +22,8 @@ use crate::admin::shared_state::SharedState;
 
 /// Number of consecutive unreadable files after which a backup omits the remaining files. Each can take a timeout.
 const MAX_CONSECUTIVE_FAILURES: usize = 3;
+/// Time after which a listed file can no longer be an upload in progress.
+const MAX_UPLOAD_MS: u64 = 3_600_000;
 
 /// Returns whether the backups of a room with this configuration include its files, and its restores write them.
 pub(crate) fn is_copied(config: &NodeConfig) -> bool {
@@ -63,7 +66,10 @@ impl FileExport {
         let unused = self.runtime.block_on(UnusedPeriods::load(storage, self.owner)).unwrap_or_default();
         let mut totals = UploadTotals::default();
         let mut consecutive_failures = 0;
-        for (id, _) in list.iter().filter(|(id, file)| unused.since_ms(**id, file.last_used_ms).is_none()) {
+        let mut missing_count = 0;
+        let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
+        for (id, file) in list.iter().filter(|(id, file)| unused.since_ms(**id, file.last_used_ms).is_none())
+        {
             if consecutive_failures == MAX_CONSECUTIVE_FAILURES {
                 totals.unreadable += 1;
                 continue;
@@ -71,6 +77,8 @@ impl FileExport {
             match self.copy_file(storage, *id, sink) {
                 Ok(is_complete) => {
                     totals.count += u64::from(is_complete);
+                    let may_be_uploading = now_ms.saturating_sub(file.last_used_ms) < MAX_UPLOAD_MS;
+                    missing_count += u64::from(!is_complete && !may_be_uploading);
                     consecutive_failures = 0;
                 }
                 Err(CopyError::Read(error)) => {
@@ -80,6 +88,10 @@ impl FileExport {
                 }
                 Err(CopyError::Write(error)) => return Err(error),
             }
+        }
+        // An administrator may delete single files. If all are missing, the storage is probably empty by mistake.
+        if totals.count == 0 && missing_count > 1 {
+            totals.unreadable += missing_count;
         }
         Ok(totals)
     }

@@ -41,11 +41,6 @@ pub(super) async fn identify(
     let mut readers = Vec::new();
     if let Some(token) = authentication::resume_token(headers) {
         readers.push(reader_of_session(hash_token(token), client, shared_state).await?);
-    } else if headers.contains_key(AUTHORIZATION) {
-        let authenticator = &shared_state.files.authenticator;
-        let account =
-            authenticator.authenticate(FileOperation::Download, headers, client.address, workers).await?;
-        readers.push(FileReader { user: None, account: Some(account), host: format_host(client.address) });
     } else {
         for token in cookies::parse(headers) {
             match reader_of_session(token, client, shared_state).await {
@@ -54,6 +49,13 @@ pub(super) async fn identify(
                 Err(error) => return Err(error),
             }
         }
+    }
+    // Cookies come first, because a browser's `Authorization` header may be meant for a proxy.
+    if readers.is_empty() && headers.contains_key(AUTHORIZATION) {
+        let authenticator = &shared_state.files.authenticator;
+        let account =
+            authenticator.authenticate(FileOperation::Download, headers, client.address, workers).await?;
+        readers.push(FileReader { user: None, account: Some(account), host: format_host(client.address) });
     }
     Ok((!readers.is_empty()).then_some(Downloader::Readers(readers)))
 }

@@ -79,24 +79,35 @@ pub(super) fn find_links(
 ///
 /// The cache only saves searches. Each download checks again that its client can read one of the messages.
 #[derive(Default)]
-pub(super) struct LinkCache(Mutex<VecDeque<(FileId, Vec<MessageLocation>)>>);
+pub(super) struct LinkCache(Mutex<VecDeque<(FileId, CachedLinks)>>);
+
+#[derive(Clone, Default)]
+pub(super) struct CachedLinks {
+    pub(super) messages: Vec<MessageLocation>,
+    /// The file's last use at the time of the search, if `messages` is the complete result for the whole history.
+    pub(super) complete_as_of_ms: Option<u64>,
+}
 
 impl LinkCache {
-    pub(super) fn get(&self, file: FileId) -> Vec<MessageLocation> {
+    pub(super) fn get(&self, file: FileId) -> CachedLinks {
         let entries = self.lock();
-        entries.iter().rfind(|(id, _)| *id == file).map(|(_, messages)| messages.clone()).unwrap_or_default()
+        entries.iter().rfind(|(id, _)| *id == file).map(|(_, links)| links.clone()).unwrap_or_default()
     }
 
-    pub(super) fn insert(&self, file: FileId, messages: &[MessageLocation]) {
+    pub(super) fn insert(&self, file: FileId, mut links: CachedLinks) {
+        if links.messages.len() > MAX_CACHED_MESSAGES_PER_FILE {
+            links.messages.truncate(MAX_CACHED_MESSAGES_PER_FILE);
+            links.complete_as_of_ms = None;
+        }
         let mut entries = self.lock();
         entries.retain(|(id, _)| *id != file);
         if entries.len() == MAX_CACHED_FILES {
             entries.pop_front();
         }
-        entries.push_back((file, messages.iter().take(MAX_CACHED_MESSAGES_PER_FILE).copied().collect()));
+        entries.push_back((file, links));
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(FileId, Vec<MessageLocation>)>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(FileId, CachedLinks)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -149,7 +149,7 @@ impl JobRunner {
                 what = pending.describe(),
                 first_deadline = pending.next.first().map(|first| UnixMillis(first.due_ms).to_string()),
                 id = %pending.all,
-                "data will be deleted after a grace period: revert the settings change to keep the data, or confirm the deletions with this ID"
+                "data will be deleted after a grace period: undo the change to keep the data, or confirm the deletions with this ID"
             );
         }
         let managed_accounts =

@@ -67,14 +67,17 @@ export class ChannelLifetimes {
   }
 
   /**
-   * Returns the JOIN commands for the start of a session. If a rejoin creates a channel, the room's default
-   * decides whether it is kept.
+   * Returns the JOIN commands for the start of a session. A rejoin recreates a temporary channel as a temporary one.
+   * Otherwise, the room's default decides whether a channel that it creates is kept.
    * @param {string[]} names
    */
   automaticJoinLines(names) {
     const requested = names.filter((name) => this.#firstJoins.has(keyOf(name)));
     const rejoined = names.filter((name) => !this.#firstJoins.has(keyOf(name)));
-    return [...this.joinLines(requested, true), ...joinLines(this.#session.state(), rejoined)];
+    const state = this.#session.state();
+    const temporary = rejoined.filter((name) => state.buffers.get(keyOf(name))?.info?.lifetime === 'temporary');
+    const others = rejoined.filter((name) => !temporary.includes(name));
+    return [...this.joinLines(requested, true), ...this.joinLines(temporary, false), ...joinLines(state, others)];
   }
 
   /**

@@ -48,9 +48,11 @@ test('a new channel is kept unless the user chooses a temporary one', () => {
   assert.deepEqual(keepTags(page), { '#kept': 'yes', '#brief': 'no' });
 });
 
-test('a rejoin leaves the lifetime to the room, even if the address of the page lists it', () => {
-  const tab = nextTab(inChannel('temporary'), { link: ['#inc', '#new'] });
-  assert.deepEqual(keepTags(tab), { '#new': 'yes', '#inc': undefined });
+test('a rejoin recreates a temporary channel as it was, even if the address of the page lists it', () => {
+  for (const [lifetime, tag] of [['temporary', 'no'], ['kept', undefined]]) {
+    const tab = nextTab(inChannel(lifetime), { link: ['#inc', '#new'] });
+    assert.deepEqual(keepTags(tab), { '#new': 'yes', '#inc': tag });
+  }
 });
 
 test('the user is told once that a channel was deleted and created again', () => {

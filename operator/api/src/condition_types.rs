@@ -183,6 +183,8 @@ pub const NO_SIGN_IN_RULE: &str = "NoSignInRule";
 pub const NAMES_FROM_ADDRESSES: &str = "NamesFromAddresses";
 pub const RULES_NOT_ENFORCED: &str = "RulesNotEnforced";
 pub const GRACE_PERIOD: &str = "GracePeriod";
+/// Reason for the `DeletionPending` condition when only channels that users have dropped await deletion.
+pub const CHANNELS_DROPPED: &str = "ChannelsDropped";
 /// Reason for the `Reconciling` condition while a shard's message history is being copied between chat nodes.
 ///
 /// Applies only to rooms with split history, where each node stores the history of only some shards.

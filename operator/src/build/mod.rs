@@ -132,6 +132,10 @@ pub struct BuildInputs {
     pub store_template_size: Option<Quantity>,
     /// Size of the managed store's volume, if it exists. It differs from the spec during an expansion.
     pub store_volume_size: Option<Quantity>,
+    /// Command-line arguments in the managed store's existing StatefulSet.
+    pub store_arguments: Vec<String>,
+    /// Size of the data in the room's store, if the chat nodes have reported it.
+    pub store_used_bytes: Option<u64>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
     /// Whether to set a CPU limit on the operator-managed Valkey container, because a ResourceQuota requires

@@ -319,8 +319,8 @@ pub(super) fn is_channel_visible(channel: &Channel, requester: Option<UserId>) -
 /// Rejects a JOIN that would create a kept channel, because the channel cannot be registered.
 pub(crate) fn reject_kept_channel<Who>(cx: &mut CommandContext<'_, Who>, name: &str, reason: &str) {
     cx.fail("JOIN", "CANNOT_KEEP", &[name], &format!("{name} was not created. {reason}"));
-    // Clients that understand the code offer this choice themselves.
-    if !cx.connection().has(Capability::StandardReplies) {
+    // Clients that know the kinds of channels offer this choice themselves.
+    if !cx.connection().has(Capability::ChannelInfo) {
         let hint = format!("To create a temporary channel instead, write /quote @{KEEP_TAG}=no JOIN {name}");
         cx.notice_from(Service::ChanServ, &hint);
     }

@@ -64,7 +64,11 @@ impl RoomView {
         let rank = self.replicas.shard(channel.id.shard).effective_rank(channel, user, Some(&account));
         match self.successors(channel) {
             Successors::Rank(required) => rank >= Some(required),
-            Successors::Oldest(oldest) => oldest.id() == account.id || rank >= Some(MemberRank::Operator),
+            Successors::Oldest(oldest) => {
+                // An account still belongs to a channel after a ban or a new key has locked it out.
+                let has_access = channel.member(user).is_some() || self.may_read_archive(user, channel);
+                (oldest.id() == account.id && has_access) || rank >= Some(MemberRank::Operator)
+            }
         }
     }
 }

@@ -75,12 +75,14 @@ fn a_backup_reports_the_files_that_it_cannot_read() {
     fs::create_dir(&storage).expect("created");
     let (room, _ann) = Standalone::start(&format!("{ON_ADMIN}{}", directory_yaml(&storage, "")));
     upload_note(&room.node, "note");
+    back_up(&room.node, &backups, "1");
+    let complete = list_directory(&backups);
     fs::rename(&storage, moved).expect("moved");
-    let printed = back_up(&room.node, &backups, "1");
-    assert!(
-        printed.contains("the backup lacks 1 more") && printed.contains("the room may delete"),
-        "{printed}"
-    );
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    let error =
+        run_command(backup_command(&room.node, &backups).args(["--keep", "1"])).expect_err("it lacks a file");
+    assert!(error.contains("the backup lacks 1 more"), "{error}");
+    assert!(list_directory(&backups).contains(&complete[0]), "the complete backup has expired");
 }
 
 #[test]

@@ -125,7 +125,9 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
         image: Some(store.image.clone()),
         // Set explicitly, because an image's own entry point may need to start as root.
         command: Some(vec![SERVER_BINARY.into()]),
-        args: Some(arguments(max_memory_mib)),
+        args: Some(
+            arguments_to_keep(max_memory_mib, build_inputs).unwrap_or_else(|| arguments(max_memory_mib)),
+        ),
         working_dir: Some(DATA_DIRECTORY.into()),
         ports: Some(vec![node_pod::container_port("store", PORT)]),
         resources: Some(resources),
@@ -187,6 +189,17 @@ fn max_memory_mib(volume_size: &Quantity, resources: &ResourceRequirements) -> u
     let in_memory = limit_mib.map_or(u32::MAX, |limit| (limit - SERVER_OVERHEAD_MIB.min(limit / 4)) / 2);
     let on_volume = mib(volume_size).unwrap_or(u32::MAX) / VOLUME_FACTOR;
     in_memory.min(on_volume).max(MIN_MAX_MEMORY_MIB)
+}
+
+/// Returns the existing store's arguments, unless the store grows or its data is known to fill at most half of
+/// `max_memory_mib`. A lower `maxmemory` could otherwise make a serving room reject all writes.
+fn arguments_to_keep(max_memory_mib: u32, build_inputs: &BuildInputs) -> Option<Vec<String>> {
+    let existing = &build_inputs.store_arguments;
+    let value = existing.iter().skip_while(|argument| *argument != "--maxmemory").nth(1)?;
+    let existing_mib: u32 = value.strip_suffix("mb")?.parse().ok()?;
+    let does_data_fit =
+        build_inputs.store_used_bytes.is_some_and(|bytes| bytes <= u64::from(max_memory_mib) * MIB / 2);
+    (existing_mib >= max_memory_mib && !does_data_fit).then(|| existing.clone())
 }
 
 /// Returns the command-line arguments of the Valkey server, which load its password and make writes durable.

@@ -299,6 +299,9 @@ pub fn plan(
             .and_then(storage::template_size)
             .cloned(),
         store_volume_size: storage::store_volume_size(room, observed),
+        store_arguments: storage::store_arguments(observed).unwrap_or_default(),
+        store_used_bytes: (chat_room.status.as_ref())
+            .and_then(|status| api::quantity::parse_bytes(&status.storage.as_ref()?.used)),
         needs_store_cpu_limit: needs_store_cpu_limit(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
         is_history_under_replicated: view

@@ -119,6 +119,12 @@ pub(super) fn store_volume_size(room: &Room, observed: &Observed) -> Option<Quan
     Some(std::cmp::min_by_key(wanted, capacity(claim)?, milli).clone())
 }
 
+/// Returns the command-line arguments in the managed store's existing StatefulSet.
+pub(super) fn store_arguments(observed: &Observed) -> Option<Vec<String>> {
+    let pod = observed.objects.store_stateful_set.as_deref()?.spec.template.spec.as_ref()?;
+    pod.containers.iter().find(|container| container.name == names::STORE_CONTAINER)?.args.clone()
+}
+
 /// Returns a step that deletes an empty PVC of an earlier room, if its StorageClass differs from the spec and its pod
 /// is unschedulable. Kubernetes then creates a PVC with the right StorageClass.
 ///

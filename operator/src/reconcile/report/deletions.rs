@@ -6,7 +6,7 @@ use api::{
     names,
     reason::{ReasonAndMessage, kubectl_command},
 };
-use contract::deletion::{DeletionId, PendingDeletions};
+use contract::deletion::{DeletionId, DeletionKind, PendingDeletions};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::ResourceExt;
 
@@ -22,15 +22,18 @@ pub(super) fn pending_deletions_status(
     room: &ChatRoom,
     observed: &Observed,
 ) -> (Vec<PendingDeletion>, Option<RoomCondition>) {
-    let condition = |message: String| RoomCondition {
+    let condition = |reason: &str, message: String| RoomCondition {
         type_: condition_types::DELETION_PENDING,
         status: ConditionStatus::True,
-        detail: ReasonAndMessage::new(condition_types::GRACE_PERIOD, message),
+        detail: ReasonAndMessage::new(reason, message),
     };
     let Some(node) = nodes::up_to_date_statuses(observed).next() else {
         let Some(old) = &room.status else { return (Vec::new(), None) };
-        let message = condition_types::find(&old.conditions, condition_types::DELETION_PENDING);
-        return (old.pending_deletions.clone(), message.map(|old| condition(old.message.clone())));
+        let previous = condition_types::find(&old.conditions, condition_types::DELETION_PENDING);
+        return (
+            old.pending_deletions.clone(),
+            previous.map(|old| condition(&old.reason, old.message.clone())),
+        );
     };
     let Some(pending) = &node.pending_deletions else { return (Vec::new(), None) };
     let listed = pending.next.iter().map(|next| PendingDeletion {
@@ -39,7 +42,15 @@ pub(super) fn pending_deletions_status(
         delete_at: Time(timestamp_from_millis(next.due_ms)),
         id: next.id.to_string(),
     });
-    (listed.collect(), Some(condition(pending_deletions_message(room, pending))))
+    // Users drop channels all the time. The reason lets alerts distinguish that from a mistake in the settings.
+    let dropped_count = pending.next.iter().filter(|next| next.kind == DeletionKind::DroppedChannel).count();
+    let has_only_dropped_channels = dropped_count == pending.count as usize;
+    let reason = if has_only_dropped_channels {
+        condition_types::CHANNELS_DROPPED
+    } else {
+        condition_types::GRACE_PERIOD
+    };
+    (listed.collect(), Some(condition(reason, pending_deletions_message(room, pending))))
 }
 
 /// Converts Unix milliseconds to a timestamp, rounding up because Kubernetes stores whole seconds.

@@ -7,7 +7,6 @@ use api::{
     reason::ReasonAndMessage,
 };
 use contract::history_size::{self, MIB};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::{nodes, split_history};
 use crate::{
@@ -97,42 +96,26 @@ fn limit_exceeds_storage(room: &Room) -> Option<ReasonAndMessage> {
         let nodes = u64::try_from(room.spec_replicas.unwrap_or(0)).unwrap_or(0).max(voters);
         limit = limit / shards * (shards * voters).div_ceil(nodes);
     }
-    let bytes = |size: &Quantity| quantity::parse_bytes(&size.0);
-    let mut capacities = Vec::new();
-    match &room.mode {
-        RoomMode::Stateful(stateful) => capacities.push(StorageCapacity {
-            bytes: bytes(&stateful.volume.size),
+    let StorageCapacity { bytes, description, remedy } = match &room.mode {
+        RoomMode::Stateful(stateful) => StorageCapacity {
+            bytes: quantity::parse_bytes(&stateful.volume.size.0),
             description: "each volume",
             remedy: "increase spec.mode.stateful.storage.size",
-        }),
-        RoomMode::Stateless(Store::Managed(store)) => capacities.extend([
-            StorageCapacity {
-                bytes: Some(u64::from(managed_store_max_memory_mib(room)) * MIB),
-                description: "the managed store's memory",
-                remedy: "use an external store",
-            },
-            StorageCapacity {
-                bytes: bytes(&store.size),
-                description: "the managed store's volume",
-                remedy: "increase spec.mode.stateless.store.managed.size",
-            },
-        ]),
-        RoomMode::Stateless(Store::External(_)) => {}
-    }
-    let problems = capacities.into_iter().filter_map(|StorageCapacity { bytes, description, remedy }| {
-        let available = bytes.filter(|available| *available < limit * SPACE_AMPLIFICATION)?;
-        let (needed, available) = (
-            history_size::format_quantity(limit * SPACE_AMPLIFICATION),
-            history_size::format_quantity(available),
-        );
-        Some(format!("{needed} of {description}, which has {available} ({remedy})"))
-    });
-    let problems: Vec<String> = problems.collect();
-    (!problems.is_empty()).then(|| {
-        let message = format!(
-            "a history size limit of {written} requires {}. Alternatively, lower spec.chat.history.maxBytes",
-            problems.join(", and ")
-        );
-        ReasonAndMessage::new(condition_types::LIMIT_DOES_NOT_FIT, message)
-    })
+        },
+        RoomMode::Stateless(Store::Managed(_)) => StorageCapacity {
+            bytes: Some(u64::from(managed_store_max_memory_mib(room)) * MIB),
+            description: "the managed store's memory",
+            remedy: "increase spec.mode.stateless.store.managed.size, and the memory limit of the container `store`",
+        },
+        RoomMode::Stateless(Store::External(_)) => return None,
+    };
+    let needed_bytes = limit * SPACE_AMPLIFICATION;
+    let available_bytes = bytes.filter(|bytes| *bytes < needed_bytes)?;
+    let message = format!(
+        "a history size limit of {written} requires {} of {description}, which has {} ({remedy}). Alternatively, lower \
+         spec.chat.history.maxBytes",
+        history_size::format_quantity(needed_bytes),
+        history_size::format_quantity(available_bytes)
+    );
+    Some(ReasonAndMessage::new(condition_types::LIMIT_DOES_NOT_FIT, message))
 }

@@ -100,6 +100,8 @@ fn config_round_trips_through_the_config_map() {
         claim_template: None,
         store_template_size: None,
         store_volume_size: None,
+        store_arguments: Vec::new(),
+        store_used_bytes: None,
         replicas: 3,
         partition: 3,
     };
@@ -293,6 +295,8 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
             claim_template: None,
             store_template_size: None,
             store_volume_size: None,
+            store_arguments: Vec::new(),
+            store_used_bytes: None,
             traffic_policy: None,
             is_upgrade: false,
             needs_store_cpu_limit: false,

@@ -1,7 +1,7 @@
 //! Pod template for taking or restoring a backup, including access to the backup location.
 
 use api::{BackupLocation, BackupVolume, Resources, S3Bucket, hash, names, quantity};
-use contract::backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, STS_VARIABLE};
+use contract::backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, STS_VARIABLE, VOLUME_VARIABLE};
 use k8s_openapi::{
     api::core::v1::{
         Container, EnvFromSource, EnvVar, PodAffinityTerm, PodSpec, PodTemplateSpec, ResourceRequirements,
@@ -118,6 +118,8 @@ pub fn template(settings: &PodSettings, options: PodOptions<'_>) -> PodTemplateS
     match location {
         BackupLocation::Volume(volume) => {
             sources.push(volumes::claim(BACKUPS_VOLUME, &volume.claim_name));
+            // The pods that write backups report their location to the room.
+            env.extend((!read_only).then(|| env::value(VOLUME_VARIABLE, &volume.claim_name)));
             let mount = if read_only { volumes::read_only } else { volumes::mount };
             mounts.push(mount(BACKUPS_VOLUME, BACKUPS_DIRECTORY));
         }

@@ -51,10 +51,14 @@ pub(super) fn drop_channel(cx: &mut CommandContext<'_>, context: &ChanServContex
         } else {
             done
         }
-    } else if is_restorable {
+    } else if is_restorable && shard.history(*id).bytes() > 0 {
         format!(
             "{name} is not registered any more. It is deleted as soon as it is empty, and its history {period} later. \
              To undo that, write /msg ChanServ RESTORE {name}"
+        )
+    } else if is_restorable {
+        format!(
+            "{name} is not registered any more. It has no messages, so it is deleted as soon as it is empty."
         )
     } else {
         format!("{name} is not registered any more. Its history is deleted as soon as it is empty.")

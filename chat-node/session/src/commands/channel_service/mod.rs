@@ -151,7 +151,9 @@ fn change_registration(
     success_notice: String,
 ) {
     let is_writable = match action {
-        UserAction::Unregister { .. } => cx.check_log_writable(Service::ChanServ.name()),
+        UserAction::Unregister { .. } | UserAction::Restore { .. } => {
+            cx.check_log_writable(Service::ChanServ.name())
+        }
         _ => cx.check_writable(Service::ChanServ.name()),
     };
     if is_writable {

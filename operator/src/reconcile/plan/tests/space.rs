@@ -127,6 +127,20 @@ fn the_managed_store_grows_with_its_volume_and_its_memory_limit() {
 }
 
 #[test]
+fn the_managed_store_shrinks_only_if_its_data_fits() {
+    for (used_mib, expected) in [(200, "341mb 1Gi"), (20, "192mb 1Gi")] {
+        let mut model = serving();
+        let container = json!({"name": "store", "resources": {"limits": {"memory": "512Mi"}}});
+        let template = json!({"spec": {"containers": [container]}});
+        model.now += SignedDuration::from_mins(5);
+        report(&mut model, |status| status.storage = Some(space(used_mib, Some(341), SpaceLevel::Enough)));
+        model.edit(|spec| spec.pod_template = serde_json::from_value(template).unwrap());
+        model.reconcile();
+        assert_eq!(store_settings(&model), expected);
+    }
+}
+
+#[test]
 fn the_managed_store_never_outgrows_a_volume_that_cannot_be_expanded() {
     let mut model = serving();
     model.allows_volume_expansion = false;

@@ -23,3 +23,15 @@
 - sample: crd.yaml
   finding: 'v1alpha1 spec.chat.accounts.registration: default "Open" was removed'
   upgradeStep: "To keep letting guests with the shared password register, set `registration: Open`"
+- sample: crd.yaml
+  finding: 'v1alpha1 spec.chat.history.maxAge: default "7d" was removed'
+  upgradeStep: "To keep the former behaviour, set `chat.history` to"
+- sample: crd.yaml
+  finding: 'v1alpha1 spec.chat.history.maxMessages: default 10000 was removed'
+  upgradeStep: "To keep the former behaviour, set `chat.history` to"
+- sample: configuration/
+  finding: 'chat.history.maxAge: "7d" changed to "3650d"'
+  upgradeStep: "To keep the former behaviour, set `chat.history` to"
+- sample: configuration/
+  finding: 'chat.history.maxMessages: 10000 changed to 10000000'
+  upgradeStep: "To keep the former behaviour, set `chat.history` to"

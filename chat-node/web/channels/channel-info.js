@@ -22,17 +22,8 @@ const DURATION_UNITS = [
 ];
 
 /** The values with which CHANNELINFO says that history has no limit of age or count. */
-const UNLIMITED_AGE_SECONDS = 3650 * 86_400;
+export const UNLIMITED_AGE_SECONDS = 3650 * 86_400;
 const UNLIMITED_MESSAGES = 10_000_000;
-
-/**
- * Parses a history limit. Returns `Infinity` if there is no limit.
- * @param {string | undefined} text
- * @param {number} unlimited The value that means no limit.
- */
-function parseLimit(text, unlimited) {
-  return Number(text) >= unlimited ? Infinity : Number(text);
-}
 
 /**
  * Applies a CHANNELINFO line. Warns the user if the channel has replaced an earlier one of the same name.
@@ -43,12 +34,7 @@ function parseLimit(text, unlimited) {
 export function reduceChannelInfo(state, { params: [name = '', lifetime, maxAge, maxMessages, created = ''], time }) {
   const key = keyOf(name);
   const previous = state.buffers.get(key)?.info;
-  const info = {
-    lifetime,
-    maxAgeSeconds: parseLimit(maxAge, UNLIMITED_AGE_SECONDS),
-    maxMessages: parseLimit(maxMessages, UNLIMITED_MESSAGES),
-    created,
-  };
+  const info = { lifetime, maxAgeSeconds: Number(maxAge), maxMessages: Number(maxMessages), created };
   const next = withBuffer(state, key, (/** @type {Buffer} */ buffer) => ({ ...buffer, info, incomingAbsent: [] }));
   if (!previous || previous.created === created) return next;
   // `PrivacyGuard` and `PrivacyBanner` explain what has happened to a private channel.
@@ -121,8 +107,8 @@ export function isBroadcastRestricted({ buffers, active, nick }) {
 /** @param {ChannelInfo} info */
 export function describeRetention({ maxAgeSeconds, maxMessages }) {
   if (maxMessages === 0) return 'This server does not keep messages.';
-  const age = maxAgeSeconds === Infinity ? 'without a time limit' : `for ${formatDuration(maxAgeSeconds)}`;
-  if (maxMessages === Infinity) return `Messages are kept ${age}.`;
+  const age = maxAgeSeconds >= UNLIMITED_AGE_SECONDS ? 'without a time limit' : `for ${formatDuration(maxAgeSeconds)}`;
+  if (maxMessages >= UNLIMITED_MESSAGES) return `Messages are kept ${age}.`;
   return `Messages are kept ${age}, up to the latest ${maxMessages.toLocaleString('en')} in each conversation.`;
 }
 

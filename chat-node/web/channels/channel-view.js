@@ -3,7 +3,9 @@
 
 import { setText } from '../dom.js';
 import { byId, dialogById, fieldById, setError } from '../elements.js';
-import { RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, describeRetention, formatDuration, offlineMembers } from './channel-info.js';
+import {
+  RESTRICT_BROADCASTS_MODE, RESTRICT_TOPIC_MODE, UNLIMITED_AGE_SECONDS, describeRetention, formatDuration, offlineMembers,
+} from './channel-info.js';
 import { PRIVATE_MODES, hasModes } from './channel-modes.js';
 import { describeExposure } from './known-access.js';
 import { AUDITORIUM_MODE } from './on-demand-members.js';
@@ -182,6 +184,8 @@ function showPublicConfirmation(isShown) {
 /** @param {ChannelInfo} info */
 function summarizeRetention({ lifetime, maxAgeSeconds, maxMessages }) {
   if (maxMessages === 0) return 'No history';
-  if (maxAgeSeconds === Infinity) return lifetime === 'temporary' ? 'History ends with the channel' : 'History does not expire';
+  if (maxAgeSeconds >= UNLIMITED_AGE_SECONDS) {
+    return lifetime === 'temporary' ? 'History ends with the channel' : 'History does not expire';
+  }
   return `${lifetime === 'temporary' ? 'Up to ' : ''}${formatDuration(maxAgeSeconds)} of history`;
 }

@@ -134,7 +134,7 @@ test('the retention is stated without rounding', () => {
     assert.match(describeRetention({ maxAgeSeconds, maxMessages: 10_000 }), new RegExp(`for ${text}, .* 10,000 `));
   }
   assert.match(describeRetention({ maxAgeSeconds: 60, maxMessages: 0 }), /does not keep messages/);
-  const unlimited = { maxAgeSeconds: Infinity, maxMessages: Infinity };
+  const unlimited = { maxAgeSeconds: 315_360_000, maxMessages: 10_000_000 };
   assert.equal(describeRetention(unlimited), 'Messages are kept without a time limit.');
   assert.equal(describeRetention({ ...unlimited, maxAgeSeconds: 86_400 }), 'Messages are kept for 1 day.');
 });

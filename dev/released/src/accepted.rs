@@ -12,6 +12,7 @@ const UPGRADE_HEADING: &str = "### Before you upgrade";
 /// An entry of `accepted.yaml`.
 #[derive(Debug, Deserialize)]
 struct AcceptedFinding {
+    /// A sample's file name, or a directory with a trailing slash.
     sample: String,
     finding: String,
     #[serde(flatten)]
@@ -36,7 +37,10 @@ pub(crate) fn remove_accepted(findings: Vec<String>, sample: &str) -> Vec<String
 fn remove_listed(mut findings: Vec<String>, sample: &str, list: &str, changelog: &str) -> Vec<String> {
     let accepted: Vec<AcceptedFinding> = serde_yaml::from_str(list).expect("a list of findings");
     let steps = newest_upgrade_steps(changelog);
-    for entry in accepted.iter().filter(|entry| entry.sample == sample) {
+    let covers_sample = |entry: &&AcceptedFinding| {
+        entry.sample == sample || (entry.sample.ends_with('/') && sample.starts_with(&entry.sample))
+    };
+    for entry in accepted.iter().filter(covers_sample) {
         let is_justified = match &entry.justification {
             Justification::Reason(reason) => !reason.is_empty(),
             Justification::UpgradeStep(quote) => !quote.is_empty() && steps.contains(&on_one_line(quote)),

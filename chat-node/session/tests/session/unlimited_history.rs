@@ -87,14 +87,14 @@ fn first_messages(room: &mut Room, count: usize) -> String {
     room.run(reader, &[&format!("CHATHISTORY AFTER #ops timestamp=2000-01-01T00:00:00.000Z {count}"), "QUIT"])
 }
 
-/// Lets the room run without clients, in steps that are too short to count as a clock jump.
+/// Lets the room run without clients. An idle shard gets an entry in every other step, which is too soon for a clock jump.
 fn run_for_days(room: &mut Room, days: u64) {
-    for _ in 0..2 * days {
-        room.now.unix_ms += 12 * HOUR_MS;
-        room.now.monotonic_ms += 12 * HOUR_MS;
-        room.advance_time(2_000);
+    for _ in 0..3 * days {
+        room.now.unix_ms += 8 * HOUR_MS;
+        room.now.monotonic_ms += 8 * HOUR_MS;
+        room.advance_time(1_000);
+        assert!(room.worker.channels().iter().all(|shard| shard.unconfirmed_jump_ms() == 0));
     }
-    assert!(room.worker.channels().iter().all(|shard| shard.unconfirmed_jump_ms() == 0));
 }
 
 fn post_alert(room: &mut Room, bytes: usize) -> HookResult {

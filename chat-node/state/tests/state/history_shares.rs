@@ -456,7 +456,7 @@ fn the_highest_age_is_no_limit() {
         let restored = StoredMessages::default().restart(team.room.one());
         assert_eq!(restored.encode_state(), team.room.one().encode_state());
         for _ in 0..11 * 365 {
-            team.room.now_ms += 24 * HOUR_MS;
+            team.room.now_ms += 23 * HOUR_MS;
             team.room.propose_as_node(team.node, SHARD, Command::Common(CommonCommand::ForceSnapshot));
         }
         assert_eq!(team.room.texts(team.ops).len(), retained);

@@ -23,7 +23,9 @@ const THRESHOLD_DENOMINATOR: i64 = 32;
 /// Free space below which the log is reported as full, in 32nds of the storage limit.
 const LOW_SPACE_THRESHOLD: i64 = 4;
 /// Free space at which a full log is reported as having space again, in 32nds of the storage limit.
-const RECOVERY_THRESHOLD: i64 = 6;
+///
+/// A room that rejects messages rests at 6/32. It must recover there after a compaction has briefly used more.
+const RECOVERY_THRESHOLD: i64 = 5;
 /// Space that is reserved for snapshots and unavailable to appends, in 32nds of the storage limit.
 const SNAPSHOT_RESERVE: i64 = 2;
 /// Replaces [`SNAPSHOT_RESERVE`] while the log is reported as full. Expressed in 32nds of the storage limit.

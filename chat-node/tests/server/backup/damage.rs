@@ -147,7 +147,9 @@ fn a_replicated_room_gives_up_a_block_that_every_member_has_lost() {
     nodes.into_iter().for_each(Node::kill);
     room.shared_config = config_with(&format!("network: lounge\n{}", settings(&ids)));
     let nodes = restart(&room);
-    wait_until("the block is given up", || nodes[0].log_output().contains("gave up damaged history"));
+    // Identical chunks have the same ID. If another member gives up the block first, the first node repairs its chunk.
+    let has_given_up = |node: &Node| node.log_output().contains("gave up damaged history");
+    wait_until("the block is given up", || nodes.iter().any(has_given_up));
     wait_until("the damage is gone", || damage_ids(&nodes[0]).is_empty());
     assert_lacks_first_block(&read_message_numbers(&nodes[0], "eve"));
     assert!(!is_incomplete(&back_up(&nodes[1], folder.path()).0));

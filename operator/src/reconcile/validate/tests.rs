@@ -44,6 +44,10 @@ fn minimal_room_uses_the_node_defaults() {
                 removal_delay: None,
             }),
             listeners: room.config.listeners.clone(),
+            chat: contract::config::ChatSettings {
+                history: contract::config::HistorySettings::default().with_explicit_limits(),
+                ..Default::default()
+            },
             ..NodeConfig::default()
         }
     );

@@ -330,3 +330,16 @@ fn an_unused_channel_makes_room_at_the_limit() {
     expect(&mut room, ann, &["JOIN #last"], "FAIL JOIN CANNOT_KEEP #last");
     assert!(reads_plan(&mut room, ann));
 }
+
+#[test]
+fn an_account_that_was_banned_while_offline_cannot_take_over() {
+    let mut room = default_room();
+    let [ann, ben] = ["ann", "ben"].map(|account| sign_in(&mut room, account));
+    room.run(ann, &["JOIN #team", "PRIVMSG #team :the plan"]);
+    room.run(ben, &["JOIN #team", "QUIT"]);
+    room.run(ann, &["MODE #team +b ~a:ben", "NS DROP ann", "QUIT"]);
+    room.advance_time(20_000);
+    let ben = sign_in(&mut room, "ben");
+    expect(&mut room, ben, &["CS KEEP #team"], "You cannot take over #team");
+    assert!(!reads_plan(&mut room, ben));
+}

@@ -247,3 +247,20 @@ fn old_links_are_found_in_a_long_history() {
         println!("{messages} messages, {case}: {:.1?}", started_at.elapsed());
     }
 }
+
+#[test]
+fn a_denied_reader_gets_a_file_once_it_is_shared_with_them_even_behind_a_proxys_password() {
+    let (room, mut ann) = Standalone::start(&files_yaml(""));
+    let node = &room.node;
+    let file = upload_note(node, "plan");
+    ann.join("#team");
+    say(&mut ann, "#team", &file.url);
+    let (mut gus, cookie) = connect_guest(node, "gus");
+    gus.join("#lounge");
+    for _ in 0..2 {
+        assert_eq!(get_with_cookie(node, &cookie, &file).status, 404);
+    }
+    say(&mut ann, "#lounge", &file.url);
+    let request = request(node, Method::GET, &file.url).header("cookie", &cookie);
+    assert_eq!(send(request.header("authorization", "Bearer for-the-proxy")).status, 200);
+}

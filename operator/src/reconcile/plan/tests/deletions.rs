@@ -130,3 +130,22 @@ fn grace_period_unsupported_by_the_feature_level_is_reported() {
     let message = &condition(&model, condition_types::SETTINGS_IGNORED).unwrap().message;
     assert!(message.contains("deletionGracePeriod") && message.contains("featureLevel to 5"), "{message}");
 }
+
+#[test]
+fn dropped_channels_alone_have_their_own_reason() {
+    use DeletionKind::{Account, DroppedChannel};
+    let mut model = serving();
+    for (kinds, reason) in
+        [(&[DroppedChannel][..], "ChannelsDropped"), (&[DroppedChannel, Account], "GracePeriod")]
+    {
+        let pending = |&kind: &DeletionKind| PendingDeletion {
+            kind,
+            name: "#team".into(),
+            due_ms: 2,
+            id: DeletionId::new(kind, "#team", 1),
+        };
+        let deletions = PendingDeletions::from_list(kinds.iter().map(pending).collect()).map(Box::new);
+        report(&mut model, |status| status.pending_deletions.clone_from(&deletions));
+        assert_eq!(condition(&model, condition_types::DELETION_PENDING).unwrap().reason, reason);
+    }
+}

@@ -165,7 +165,7 @@ export class ChannelView {
 /** @param {Buffer} buffer */
 function describeAccess({ isInviteOnly, isSecret }) {
   if (isInviteOnly && isSecret) {
-    return 'Only invited people can join, and only members see its topic and people. If it becomes public, everybody can read its earlier messages too.';
+    return 'Only invited people can join, and only members see its topic and people.';
   }
   if (isInviteOnly) return 'Only invited people can join, but everybody can see its topic and people.';
   if (isSecret) return 'It is not listed, but people who know its name need no invitation.';

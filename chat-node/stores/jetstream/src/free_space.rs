@@ -43,6 +43,16 @@ const UPLOAD_OVERHEAD_BYTES: usize = 16 << 10;
 /// Size in bytes of the probe message that tests whether the servers accept appends again.
 const PROBE_BYTES: usize = 64 << 10;
 
+/// Least space that a room leaves unused by messages, in addition to its headroom. Even in a small stream, a compaction
+/// needs about 1 MiB until two more snapshots have been taken, and a read-only log takes none.
+const MIN_RESERVED_BYTES: i64 = 4 << 20;
+
+/// Returns the part of a storage limit that the room must not fill with messages.
+fn reserved_bytes(limit: i64) -> u64 {
+    let below_low_space = limit / THRESHOLD_DENOMINATOR * LOW_SPACE_THRESHOLD;
+    below_low_space.max(MIN_RESERVED_BYTES.min(limit / 4)).unsigned_abs()
+}
+
 pub(crate) struct SpaceTracker {
     /// Estimated number of bytes that can still be appended. Measured at each heartbeat, and reduced for
     /// every entry read since then.
@@ -151,7 +161,7 @@ impl SpaceTracker {
         let usages = limits.iter().map(|(used, limit)| StorageUsage {
             used_bytes: *used,
             capacity_bytes: Some(limit.cast_unsigned()),
-            reserved_bytes: (limit / THRESHOLD_DENOMINATOR * LOW_SPACE_THRESHOLD).cast_unsigned(),
+            reserved_bytes: reserved_bytes(*limit),
         });
         let unlimited = StorageUsage { used_bytes: info.state.bytes, ..StorageUsage::default() };
         let usage = usages.min_by_key(|usage| usage.free_bytes()).unwrap_or(unlimited);

@@ -12,8 +12,10 @@ use crate::{
     store::{self, StoreRoom},
 };
 
-const DEFAULT_LIMITS_YAML: &str = "chat: {channels: [{name: '#ops'}]}\n";
-const LOWERED_LIMIT_YAML: &str = "chat: {channels: [{name: '#ops'}], history: {maxMessages: 10}}\n";
+/// Turns off the shares of the storage, which would trim the writer's flood.
+const DEFAULT_LIMITS_YAML: &str = "chat: {channels: [{name: '#ops'}], history: {maxSharePercent: 100}}\n";
+const LOWERED_LIMIT_YAML: &str =
+    "chat: {channels: [{name: '#ops'}], history: {maxSharePercent: 100, maxMessages: 10}}\n";
 
 pub(crate) fn connect_writer(node: &Node) -> Client {
     let capabilities = "message-tags echo-message batch draft/chathistory standard-replies";

@@ -139,11 +139,8 @@ impl Room {
 
     fn new(program: &Path, store: Option<StoreKind>, nodes: usize, shards: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("chat-room-").tempdir()?;
-        let mut chat = contract::config::ChatSettings::default();
-        // The clock faults check that a jump of a month expires nothing.
-        chat.history.max_age = Some(Span::from_secs(7 * 86_400));
         let mut room = Self {
-            chat,
+            chat: contract::config::ChatSettings::default(),
             nodes: Vec::new(),
             directory,
             program: program.to_owned(),

@@ -20,7 +20,7 @@ const DISK_MIB: u32 = 8;
 /// More than the log's reserve holds.
 const MESSAGES_AFTER_FULL: usize = 50;
 const BACKUPS_YAML: &str = "listeners: {backupsOnAdmin: true}\n";
-const CHANNEL_YAML: &str = "chat: {channels: [{name: '#lounge'}]}\n";
+const CHANNEL_YAML: &str = "chat: {channels: [{name: '#lounge'}], history: {maxSharePercent: 100}}\n";
 const LOCAL_LOG_YAML: &str = "log: {local: {shards: 2}}\n";
 
 /// Uses up the log's preallocated space, until `is_full` has returned `true` for [`MESSAGES_AFTER_FULL`] writes. Returns

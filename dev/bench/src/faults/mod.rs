@@ -31,6 +31,7 @@ use chat_log::{
 };
 use clap::Args;
 use clients::transcript::Transcript;
+use contract::{config::HistorySettings, duration::Span};
 use tokio::runtime::Runtime;
 
 use self::{
@@ -215,5 +216,17 @@ impl<'a> ScenarioRunner<'a> {
         let failed = self.rows.iter().filter(|row| !matches!(row.outcome, Outcome::Passed)).count();
         ensure!(failed == 0, "{failed} of {} scenarios failed or were inconclusive", self.rows.len());
         Ok(())
+    }
+}
+
+/// Returns the history settings of a scenario's room.
+///
+/// The clock faults check that a jump of a month expires nothing. The disk faults flood the room from the clients' own
+/// address, so shares are off.
+fn history_settings() -> HistorySettings {
+    HistorySettings {
+        max_age: Some(Span::from_secs(7 * 86_400)),
+        max_share_percent: Some(100),
+        ..HistorySettings::default()
     }
 }

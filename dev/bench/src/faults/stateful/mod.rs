@@ -172,6 +172,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
         let mut room = Room::new_stateful(&options.run.chat_node, nodes, options.run.shards)?;
+        room.chat.history = super::history_settings();
         room.tolerated_failures = Some(u16::try_from(options.nodes / 2)?);
         room.splits_history = options.split_history;
         let split = if options.split_history { " --split-history" } else { "" };

@@ -163,7 +163,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
         let RunOptions { chat_node, shards, .. } = &options.run;
-        let room = Room::new_stateless(chat_node, options.store, options.nodes as usize, *shards)?;
+        let mut room = Room::new_stateless(chat_node, options.store, options.nodes as usize, *shards)?;
+        room.chat.history = super::history_settings();
         let repeat = format!("--store {} --nodes {}", options.store.cli_name(), options.nodes);
         runner.run_scenario((scenario.name, scenario.description), &repeat, room, |runner, room, row| {
             inject_fault(options.store, &scenario.fault, runner, room, row)

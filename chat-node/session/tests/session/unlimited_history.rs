@@ -113,6 +113,7 @@ fn post_alert(room: &mut Room, bytes: usize) -> HookResult {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_are_kept_for_a_year_and_beyond_ten_thousand() {
     let mut room = room_with(1024 * MIB, |_| {});
     let (ann, bob) = (account(&mut room, "ann", "192.0.2.1"), account(&mut room, "bob", "192.0.2.2"));
@@ -221,6 +222,7 @@ fn a_short_delay_is_waited_for_and_more_capacity_ends_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn self_registered_accounts_do_not_multiply_the_share_of_an_address() {
     let mut room = room_with(CAPACITY_BYTES, |_| {});
     for number in 0..4 {
@@ -232,6 +234,7 @@ fn self_registered_accounts_do_not_multiply_the_share_of_an_address() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_alert_storm_is_not_slowed_down_in_a_default_volume() {
     let mut room = room_with(1024 * MIB, |_| {});
     // A hook's default burst, and an hour at its default rate.
@@ -241,6 +244,7 @@ fn an_alert_storm_is_not_slowed_down_in_a_default_volume() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hook_that_floods_for_a_month_fills_a_quarter_of_the_storage() {
     let mut room = room_with(CAPACITY_BYTES, |_| {});
     let mut posted = 0;

@@ -52,7 +52,9 @@ export class LinkOpener {
     const problem = await this.#openConversation(link);
     this.#isFindingConversation = false;
     if (problem) return this.#showProblem(problem);
-    this.#jumpWhenLoaded(link.msgid);
+    const { buffers, active } = this.#session.state();
+    this.#pendingJump = { bufferId: buffers.get(active)?.id, msgid: link.msgid };
+    this.jumpIfLoaded();
   }
 
   /**
@@ -61,16 +63,9 @@ export class LinkOpener {
    * @param {string} msgid
    */
   async openInArchive(name, msgid) {
-    if (!(await this.#chat.archives.open(name))) this.#jumpWhenLoaded(msgid);
+    if (!(await this.#chat.archives.open(name))) this.#chat.history.jumpTo(msgid);
     else if (this.#session.isOnline()) this.#session.note('error', describeInaccessible(name));
     else this.#session.note('error', NOT_ANSWERED.text);
-  }
-
-  /** @param {string} msgid A message of the open conversation. */
-  #jumpWhenLoaded(msgid) {
-    const { buffers, active } = this.#session.state();
-    this.#pendingJump = { bufferId: buffers.get(active)?.id, msgid };
-    this.jumpIfLoaded();
   }
 
   /** Makes the pending jump if its conversation is ready. Must be called after the state has changed. */

@@ -130,6 +130,8 @@ test('a search result opens its archived channel', async () => {
   await describeArchive(page, 'read');
   assert.equal(page.chat.state.active, '#inc');
   assert.equal(page.buffer('#inc').topic, 'Database down');
+  const requests = page.sent('CHATHISTORY').filter(({ params }) => params[1] === '#inc');
+  assert.deepEqual(requests.map(({ params }) => params[0]), ['LATEST', 'AROUND'], 'the result does not wait for the latest messages');
 });
 
 test('an archived channel is loaded again if the connection was lost before its messages arrived', async () => {

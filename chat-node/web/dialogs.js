@@ -12,6 +12,7 @@ export class Dialogs {
   #closeDrawers;
   #person = '';
   #drawnMembers = null;
+  #drawnButtons = '';
 
   constructor(chat, closeDrawers) {
     this.#chat = chat;
@@ -66,6 +67,7 @@ export class Dialogs {
   /** What an operator of the open channel can do with one of its members. */
   openPerson(nick) {
     this.#person = nick;
+    this.#drawnButtons = '';
     byId('person-reason').value = '';
     byId('person-address').checked = false;
     this.#drawPerson();
@@ -111,9 +113,14 @@ export class Dialogs {
     const displayName = memberDisplayName(state, state.buffers.get(state.active), nick);
     const note = accountNote({ name: nick, account: members.get(fold(nick))?.account ?? '' });
     setText(byId('person-title'), `${nameLabel(nick, displayName)}${note && `, ${note},`} in ${name}`);
+    const rankChanges = this.#rankChanges(state.buffers.get(state.active), nick);
+    // Replacing a button would cancel a click on it, and take its focus.
+    const buttons = JSON.stringify([account, host, rankChanges.map(({ text }) => text)]);
+    if (buttons === this.#drawnButtons) return;
+    this.#drawnButtons = buttons;
     byId('person-ranks').replaceChildren(
       choice('Write a message', write, 'primary'),
-      ...this.#rankChanges(state.buffers.get(state.active), nick).map(({ text, run }) => choice(text, run)),
+      ...rankChanges.map(({ text, run }) => choice(text, run)),
     );
     byId('person-removals').replaceChildren(choice('Remove', remove(false)), choice('Remove and ban', remove(true)));
   }

@@ -1,6 +1,6 @@
 // The dialog that lists the public channels, and joins or creates a channel.
 
-import { h, setText } from '../dom.js';
+import { h, reconcile, setText } from '../dom.js';
 import { byId, dialogById, fieldById, onSubmit, setError } from '../elements.js';
 import { fold } from '../irc.js';
 import { canCreateKept } from './channel-lifetimes.js';
@@ -9,6 +9,7 @@ import { readChannelNames } from './channel-names.js';
 /** @import { ChatClient } from '../chat-client.js' */
 /** @typedef {{ name: string, people: number, topic: string }} ListedChannel */
 /** @typedef {{ loading: boolean, channels: ListedChannel[] }} ChannelList */
+/** @typedef {{ name: string, note: string, topic: string }} Row */
 
 const MAX_LISTED_CHANNELS = 200;
 
@@ -20,6 +21,8 @@ export class BrowseDialog {
   #private = fieldById('browse-private');
   /** @type {ChannelList | undefined} */
   #drawnList;
+  /** @type {Map<string, { element: HTMLElement, stamp: unknown }>} */
+  #drawnRows = new Map();
   #isCreating = false;
 
   /**
@@ -103,17 +106,21 @@ export class BrowseDialog {
     const creationNote = this.#isCreating ? 'Creating the channel…' : names && `The channel will be called ${names}.`;
     setText(byId('browse-submit'), isPrivate ? 'Create' : 'Join');
     setText(byId('browse-note'), isPrivate ? creationNote : summarize(list, matches.length, names));
-    byId('browse-list').replaceChildren(...matches.slice(0, MAX_LISTED_CHANNELS).map((channel) => this.#buildRow(channel)));
+    const rows = matches.slice(0, MAX_LISTED_CHANNELS).map(({ name, people, topic }) => {
+      const size = `${people} ${people === 1 ? 'person' : 'people'}`;
+      const note = this.#chat.state.buffers.get(fold(name))?.joined ? 'joined' : size;
+      return { key: name, stamp: `${note}\n${topic}`, name, note, topic };
+    });
+    reconcile(byId('browse-list'), this.#drawnRows, rows, (/** @type {Row} */ row) => this.#buildRow(row));
   }
 
-  /** @param {ListedChannel} channel */
-  #buildRow({ name, people, topic }) {
-    const size = `${people} ${people === 1 ? 'person' : 'people'}`;
+  /** @param {Row} row */
+  #buildRow({ name, note, topic }) {
     const button = h(
       'button',
       { type: 'button', class: 'option channel-option', onclick: () => this.#join([name]) },
       h('span', { class: 'option-name' }, name),
-      h('span', { class: 'option-note' }, this.#chat.state.buffers.get(fold(name))?.joined ? 'joined' : size),
+      h('span', { class: 'option-note' }, note),
       topic === '' ? null : h('span', { class: 'option-topic', dir: 'auto' }, topic),
     );
     return h('li', {}, button);

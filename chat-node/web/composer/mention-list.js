@@ -4,6 +4,7 @@ import { nameNode } from '../accounts/name-view.js';
 import { MemberSearch } from '../channels/member-search.js';
 import { h, tint } from '../dom.js';
 import { byId } from '../elements.js';
+import { OptionList } from '../option-list.js';
 import { defaultOption, stepOption } from '../people/matching.js';
 import { mentionCandidates, mentionOptions, typedDisplayName, typedMention } from './mention-candidates.js';
 
@@ -19,6 +20,7 @@ export class MentionList {
   #field;
   #replace;
   #list = byId('mentions');
+  #optionList;
   /** @type {Candidate[]} */
   #options = [];
   /** The name of the option that the user has selected with the keyboard, or an empty string. */
@@ -40,6 +42,7 @@ export class MentionList {
     this.#search = new MemberSearch(session);
     this.#field = field;
     this.#replace = replace;
+    this.#optionList = new OptionList(field, this.#list, (index) => this.#choose(this.#options[index].name));
     field.addEventListener('blur', () => this.close());
     field.addEventListener('click', () => this.close());
     // Keep the focus in the field, so that a phone's on-screen keyboard stays open.
@@ -136,23 +139,14 @@ export class MentionList {
   }
 
   #draw() {
-    const options = this.#options.map(({ name, displayName, note, isBroadcast }, at) =>
-      h(
-        'li',
-        {
-          id: `mention-${at}`,
-          role: 'option',
-          class: 'option',
-          'aria-selected': String(at === this.#selected),
-          onclick: () => this.#choose(name),
-        },
+    const options = this.#options.map(({ name, displayName, note, isBroadcast }) => ({
+      key: isBroadcast ? `@${name}` : name,
+      content: [
         h('span', { class: `option-name ${isBroadcast ? '' : tint(name)}` }, isBroadcast ? `@${name}` : nameNode(name, displayName)),
         note === '' ? null : h('span', { class: 'option-note' }, note),
-      ),
-    );
-    this.#list.replaceChildren(...options);
+      ],
+    }));
     this.#list.hidden = options.length === 0;
-    if (this.#selected >= 0) this.#field.setAttribute('aria-activedescendant', `mention-${this.#selected}`);
-    else this.#field.removeAttribute('aria-activedescendant');
+    this.#optionList.draw(options, this.#selected);
   }
 }

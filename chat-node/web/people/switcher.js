@@ -3,8 +3,9 @@
 import { nameNode } from '../accounts/name-view.js';
 import { MemberSearch } from '../channels/member-search.js';
 import { keyOf } from '../conversations.js';
-import { h, screenReaderText } from '../dom.js';
+import { h, screenReaderText, setText } from '../dom.js';
 import { byId, dialogById, fieldById, isComposing } from '../elements.js';
+import { OptionList } from '../option-list.js';
 import { unreadLabel } from '../unread/unread.js';
 import { DebouncedLookup } from './debounced-lookup.js';
 import { defaultOption, stepOption } from './matching.js';
@@ -18,6 +19,7 @@ export class Switcher {
   #chat;
   #closeDrawers;
   #field = fieldById('switcher-query');
+  #optionList = new OptionList(this.#field, byId('switcher-options'), (index) => this.#choose(this.#choices[index]));
   #lookup = new DebouncedLookup();
   /** @type {SwitcherChoice[]} */
   #choices = [];
@@ -74,26 +76,19 @@ export class Switcher {
   }
 
   #draw() {
-    const selectedIndex = this.#selectedIndex;
-    const options = this.#choices.map((choice, index) => {
-      const { name, displayName, note, buffer } = choice;
+    const options = this.#choices.map(({ name, displayName, note, buffer }) => {
       const isUrgent = buffer && isForUser(buffer);
-      const onclick = () => this.#choose(choice);
-      return h(
-        'li',
-        { id: `option-${index}`, role: 'option', class: 'option', 'aria-selected': String(index === selectedIndex), onclick },
+      const content = [
         h('span', { class: 'option-name' }, nameNode(name, displayName)),
         buffer?.unread ? h('span', { class: `badge${isUrgent ? ' for-user' : ''}` }, unreadLabel(buffer)) : null,
         isUrgent ? screenReaderText(', has messages for you') : null,
         note ? h('span', { class: 'option-note' }, note) : null,
-      );
+      ];
+      return { key: buffer?.id ?? name, content };
     });
-    const hint = this.#isComplete ? 'Nothing found. To join a channel, start with #.' : 'Searching…';
-    if (options.length === 0) options.push(h('li', { class: 'hint' }, hint));
-    byId('switcher-options').replaceChildren(...options);
-    if (selectedIndex >= 0) this.#field.setAttribute('aria-activedescendant', `option-${selectedIndex}`);
-    else this.#field.removeAttribute('aria-activedescendant');
-    options[selectedIndex]?.scrollIntoView({ block: 'nearest' });
+    this.#optionList.draw(options, this.#selectedIndex);
+    byId('switcher-note').hidden = options.length > 0;
+    setText(byId('switcher-note'), this.#isComplete ? 'Nothing found. To join a channel, start with #.' : 'Searching…');
   }
 
   /** @param {KeyboardEvent} event */

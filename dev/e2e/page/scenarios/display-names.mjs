@@ -50,7 +50,7 @@ export async function play(world) {
   await zoe.page.call('Input.imeSetComposition', { text: '伟', selectionStart: 1, selectionEnd: 1 });
   await reads(zoe, '#mentions .option-name', '王伟 WangWei');
   await review(world, zoe, 'mention');
-  await zoe.page.click('#mention-0');
+  await zoe.page.click('#mentions-0');
   await hasDraft(zoe, '请问@WangWei ');
   await zoe.page.press('Enter');
   await reads(wang, '.row.mention .text', '请问@WangWei');

@@ -51,6 +51,7 @@ import * as rollout from './rollout.mjs';
 import * as search from './search.mjs';
 import * as signInForm from './sign-in-form.mjs';
 import * as silence from './silence.mjs';
+import * as slowClicks from './slow-clicks.mjs';
 import * as suspension from './suspension.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
@@ -102,6 +103,7 @@ export const scenarios = [
   services,
   withoutTls,
   manyChannels,
+  slowClicks,
   unreadChannels,
   largeChannels,
   proxy,

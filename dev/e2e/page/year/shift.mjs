@@ -161,9 +161,9 @@ class Shift {
     await push(this.#user, '#say');
     await hasFocus(this.#user, '#say');
     await this.#page.type(`@${COLLEAGUE.displayName.split(' ')[0]}`);
-    await timeWhenShown(this.#page, '#mention-0', COLLEAGUE.displayName);
+    await timeWhenShown(this.#page, '#mentions-0', COLLEAGUE.displayName);
     await this.#review('completion');
-    await push(this.#user, '#mention-0');
+    await push(this.#user, '#mentions-0');
     await hasDraft(this.#user, `@${COLLEAGUE.nick} `);
     const answer = 'yes, I am closing it.';
     await this.#page.type(answer);

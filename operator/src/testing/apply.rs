@@ -87,8 +87,8 @@ impl Model {
 
     /// Makes the chat node in the pod `uid` load the current configuration.
     ///
-    /// A real node needs a restart for another fault tolerance. If the pod has the current template, no rollout
-    /// restarts it, but the operator does after a timeout. The model skips that wait.
+    /// A real node applies a new fault tolerance only after a restart. If no rollout restarts the pod, the operator
+    /// restarts the pod after a timeout. The model applies the new value without that wait.
     fn reload_config(&mut self, uid: &str) {
         self.config_revisions.remove(uid);
         let Observed { objects, pods, .. } = &self.observed;

@@ -106,11 +106,11 @@ pub fn plan(
     now: Timestamp,
 ) -> Plan {
     // Until the workload is marked, a change of the spec would make the upgrade look like an edit, which skips the queue.
-    let may_change_spec = !room.is_some_and(|room| upgrade::is_about_to_start(room, observed));
+    let may_change_spec = || !room.is_some_and(|room| upgrade::is_about_to_start(room, observed));
     // These changes protect clients and data, so they need no valid spec. The room may be deleted at any time.
     let protection = Plan {
         dead_pods: dead_pods::find_dead_pods(chat_room, observed, view, now),
-        chat_defaults: rollback_defaults::missing_fields(&chat_room.spec.chat).filter(|_| may_change_spec),
+        chat_defaults: rollback_defaults::missing_fields(&chat_room.spec.chat).filter(|_| may_change_spec()),
         step: claim_ownership::release_step(chat_room, observed, view)
             .or_else(|| membership::narrow_disruption_budget(view?)),
         ..Plan::default()

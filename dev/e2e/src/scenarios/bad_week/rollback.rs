@@ -73,7 +73,8 @@ impl Release {
         install_operator_from(world, &self.sources, [&self.image, node_image], &["--wait"]).await.map(drop)
     }
 
-    /// Installs this release's operator, and waits until it has reconciled `room`, whose log is too new for its nodes.
+    /// Installs this release's operator, and waits until the operator has reconciled `room`. The room's feature level is
+    /// too new for this release's chat nodes.
     pub(super) async fn roll_operator_back(&self, world: &World, room: Room<'_>) -> Result<()> {
         self.install_operator(world, OLD_NODE_IMAGE).await?;
         room.wait_condition("Ready", "True", &["the nodes keep image"], WAIT_TIMEOUT).await?;

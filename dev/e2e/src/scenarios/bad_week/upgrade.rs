@@ -95,7 +95,8 @@ pub(in crate::scenarios) async fn rooms_are_upgraded_from_the_last_release(
     Ok(summary)
 }
 
-/// Rolls back the operator while a room with default settings has the new feature level, so that it keeps its image.
+/// Rolls back the operator of a room with default settings. The room has the new feature level, so its nodes keep the
+/// new image.
 pub(in crate::scenarios) async fn new_room_keeps_its_defaults_after_a_rollback(
     world: &mut World,
 ) -> Result<String> {

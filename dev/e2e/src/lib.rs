@@ -3,7 +3,6 @@
 
 pub mod availability;
 pub mod cluster;
-pub mod membership_history;
 pub mod numbers;
 mod operator_pods;
 pub mod registry;

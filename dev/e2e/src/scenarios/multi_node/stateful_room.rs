@@ -12,7 +12,6 @@ use super::{
     multi_node_room, room_spec, scale::spread_clients, start_clients,
 };
 use crate::{
-    membership_history::MembershipHistory,
     room::{RoomSpec, Warnings, find_condition},
     scenarios::spec_changes::delete_room_and_verify_cleanup,
 };
@@ -96,15 +95,26 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     Ok(found)
 }
 
-/// The membership states that a chat node must go through, in order, when it joins and then leaves the room.
-///
-/// Transient states are omitted, because they may never appear in the room's status.
-const EXPECTED_MEMBERSHIP_STATES: [&str; 2] = ["Member", "Leaving"];
+const REMOVAL_EVENTS: &str = "--field-selector=reason=RemovingMember";
+
+/// Waits for the event that announces the removal of the node with `ordinal`. The status is no substitute, because a
+/// node can leave between two status updates.
+async fn wait_for_removal_event(world: &World, ordinal: u32) -> Result<()> {
+    let room = multi_node_room(world);
+    let expected = format!("started to remove node {}-{ordinal} ", STATEFUL_ROOM.name);
+    world
+        .cluster
+        .wait_until(&format!("an event says \"{expected}\""), WAIT_TIMEOUT, || async {
+            let events = room.kubectl(&["get", "events", REMOVAL_EVENTS]).await?;
+            Ok(if events.contains(&expected) { Ok(()) } else { Err(events) })
+        })
+        .await
+}
 
 pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) -> Result<String> {
     select_stateful_room(world);
     world.cluster.grow_to(KUBERNETES_NODE_COUNT).await?;
-    let membership_history = MembershipHistory::start(&multi_node_room(world))?;
+    multi_node_room(world).kubectl(&["delete", "events", REMOVAL_EVENTS]).await?;
     let disruption = Disruption::start(world).await?;
     for nodes in [5, 7] {
         super::scale_room(world, nodes).await?;
@@ -115,15 +125,7 @@ pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) ->
     spread_clients(world).await?;
     let disruption = Disruption::start(world).await?;
     super::scale_room(world, 3).await?;
-    let last = format!("{}-6", STATEFUL_ROOM.name);
-    world
-        .cluster
-        .wait_until("the last node is leaving", WAIT_TIMEOUT, || async {
-            let memberships = membership_history.memberships(&last);
-            let is_leaving = memberships.iter().any(|membership| membership == "Leaving");
-            Ok(if is_leaving { Ok(()) } else { Err(format!("its memberships: {memberships:?}")) })
-        })
-        .await?;
+    wait_for_removal_event(world, 6).await?;
     // Reverse the scaling twice while it is in progress.
     super::scale_room(world, 7).await?;
     multi_node_room(world).wait_nodes(7, WAIT_TIMEOUT).await?;
@@ -131,12 +133,8 @@ pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) ->
     multi_node_room(world).wait_nodes(3, SCALE_DOWN_TIMEOUT).await?;
     let down = disruption.finish(world, "7 → 3 nodes, reversed on the way").await?;
     wait_for_guarantees(world, 1).await?;
-    for pod in (3..7).map(|ordinal| format!("{}-{ordinal}", STATEFUL_ROOM.name)) {
-        let memberships = membership_history.memberships(&pod);
-        let mut steps = memberships.iter();
-        let followed =
-            EXPECTED_MEMBERSHIP_STATES.iter().all(|step| steps.any(|membership| membership == step));
-        ensure!(followed, "{pod} did not go through {EXPECTED_MEMBERSHIP_STATES:?}, but {memberships:?}");
+    for ordinal in 3..6 {
+        wait_for_removal_event(world, ordinal).await?;
     }
     Ok(format!("up: {up}; down: {down}"))
 }

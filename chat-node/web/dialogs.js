@@ -12,7 +12,7 @@ export class Dialogs {
   #closeDrawers;
   #person = '';
   #drawnMembers = null;
-  #drawnButtons = '';
+  #buttonsStamp = '';
 
   constructor(chat, closeDrawers) {
     this.#chat = chat;
@@ -67,7 +67,7 @@ export class Dialogs {
   /** What an operator of the open channel can do with one of its members. */
   openPerson(nick) {
     this.#person = nick;
-    this.#drawnButtons = '';
+    this.#buttonsStamp = '';
     byId('person-reason').value = '';
     byId('person-address').checked = false;
     this.#drawPerson();
@@ -115,9 +115,9 @@ export class Dialogs {
     setText(byId('person-title'), `${nameLabel(nick, displayName)}${note && `, ${note},`} in ${name}`);
     const rankChanges = this.#rankChanges(state.buffers.get(state.active), nick);
     // Replacing a button would cancel a click on it, and take its focus.
-    const buttons = JSON.stringify([account, host, rankChanges.map(({ text }) => text)]);
-    if (buttons === this.#drawnButtons) return;
-    this.#drawnButtons = buttons;
+    const stamp = JSON.stringify([name, account, host, rankChanges.map(({ text }) => text)]);
+    if (stamp === this.#buttonsStamp) return;
+    this.#buttonsStamp = stamp;
     byId('person-ranks').replaceChildren(
       choice('Write a message', write, 'primary'),
       ...rankChanges.map(({ text, run }) => choice(text, run)),

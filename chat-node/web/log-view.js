@@ -279,11 +279,18 @@ function copyChildren(changed, element) {
   const known = [...element.children];
   [...changed.children].forEach((child, at) => {
     if (!known[at]) element.append(child);
-    else if (child.matches('.said') && known[at].matches('.said')) copyChildren(child, known[at]);
+    else if (child.matches('.said, .reactions') && child.classList[0] === known[at].classList[0]) copyChildren(child, known[at]);
+    else if (child.matches('.reaction') && child.dataset.reaction === known[at].dataset.reaction) copyReaction(child, known[at]);
     else if (!isSamePart(child, known[at])) known[at].replaceWith(child);
     known[at] = null;
   });
   for (const rest of known) rest?.remove();
+}
+
+/** Updates a reaction's button in place, so that a click on it succeeds while other users react. */
+function copyReaction(changed, button) {
+  for (const { name, value } of changed.attributes) button.setAttribute(name, value);
+  button.replaceChildren(...changed.childNodes);
 }
 
 function isSamePart(changed, known) {

@@ -87,7 +87,7 @@ export function mentionCandidates(state) {
   return [
     ...present.map(nickCandidate),
     ...renamed.values(),
-    ...offline.map((name) => candidate(name, 'offline')),
+    ...offline.filter((name) => !renamed.has(fold(name))).map((name) => candidate(name, 'offline')),
     ...(isBroadcastRestricted(state) ? [] : BROADCASTS),
   ];
 }

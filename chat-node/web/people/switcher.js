@@ -87,8 +87,8 @@ export class Switcher {
       return { key: buffer?.id ?? name, content };
     });
     this.#optionList.draw(options, this.#selectedIndex);
-    byId('switcher-note').hidden = options.length > 0;
-    setText(byId('switcher-note'), this.#isComplete ? 'Nothing found. To join a channel, start with #.' : 'Searching…');
+    const hint = this.#isComplete ? 'Nothing found. To join a channel, start with #.' : 'Searching…';
+    setText(byId('switcher-note'), options.length === 0 ? hint : '');
   }
 
   /** @param {KeyboardEvent} event */

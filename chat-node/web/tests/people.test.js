@@ -175,6 +175,16 @@ test('a full name needs a choice after many other mentions', async () => {
   assert.deepEqual(await new Office().enter(`${others}@Anna Schmidt`).serve(), []);
 });
 
+test('a large channel suggests an offline account once if it has written under another nick', () => {
+  const page = new Office();
+  page.deliver('@account=zed;msgid=1.0-9 :zed_!u@h PRIVMSG #c :hello');
+  const { state } = page.chat;
+  const buffer = state.buffers.get('#c');
+  const buffers = new Map(state.buffers).set('#c', { ...buffer, onDemand: true, absent: buffer.absent.with('zed', 'zed') });
+  const notes = mentionCandidates({ ...state, buffers }).filter(({ name }) => name === 'zed').map(({ note }) => note);
+  assert.deepEqual(notes, ['online as zed_']);
+});
+
 test('the suggestions for a mention list a display name once, with the account instead of a nick', () => {
   const page = new Office();
   for (const [nick, account] of [['as_laptop', 'aschmidt'], ['as_phone', 'aschmidt'], ['a_schmidt', 'mallory']]) {

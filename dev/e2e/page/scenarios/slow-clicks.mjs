@@ -18,11 +18,26 @@ export async function play(world) {
   let people = 2;
   const addMember = async () => {
     people += 1;
-    await world.guest(`guest${people}`, '#team');
+    const guest = await world.guest(`guest${people}`, '#team');
     await anna.hasPeople(people);
+    return guest;
   };
   // A response of the server redraws these lists in the same way as input does.
   const redraw = (field) => () => page.ask((id) => document.querySelector(id).dispatchEvent(new Event('input', { bubbles: true })), field);
+
+  const member = await addMember();
+  await anna.say('deploying');
+  const msgid = await page.until('the message is stored', () => document.querySelector('.row.self[data-msgid]')?.dataset.msgid);
+  const react = (client) => {
+    client.send('CAP REQ message-tags');
+    client.send(`@+draft/reply=${msgid};+draft/react=ok TAGMSG #team`);
+  };
+  react(colleague);
+  await page.click('.reaction', async () => {
+    react(member);
+    await reads(anna, '.reaction', 'ok2');
+  });
+  await reads(anna, '.reaction[aria-pressed="true"]', 'ok3');
 
   await page.click('#say');
   await page.type('@on');

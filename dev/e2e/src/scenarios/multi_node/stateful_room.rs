@@ -95,7 +95,7 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     Ok(found)
 }
 
-const REMOVAL_EVENTS: &str = "--field-selector=reason=RemovingMember";
+const REMOVAL_EVENT_SELECTOR: &str = "--field-selector=reason=RemovingMember";
 
 /// Waits for the event that announces the removal of the node with `ordinal`. The status is no substitute, because a
 /// node can leave between two status updates.
@@ -105,7 +105,7 @@ async fn wait_for_removal_event(world: &World, ordinal: u32) -> Result<()> {
     world
         .cluster
         .wait_until(&format!("an event says \"{expected}\""), WAIT_TIMEOUT, || async {
-            let events = room.kubectl(&["get", "events", REMOVAL_EVENTS]).await?;
+            let events = room.kubectl(&["get", "events", REMOVAL_EVENT_SELECTOR]).await?;
             Ok(if events.contains(&expected) { Ok(()) } else { Err(events) })
         })
         .await
@@ -114,7 +114,7 @@ async fn wait_for_removal_event(world: &World, ordinal: u32) -> Result<()> {
 pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) -> Result<String> {
     select_stateful_room(world);
     world.cluster.grow_to(KUBERNETES_NODE_COUNT).await?;
-    multi_node_room(world).kubectl(&["delete", "events", REMOVAL_EVENTS]).await?;
+    multi_node_room(world).kubectl(&["delete", "events", REMOVAL_EVENT_SELECTOR]).await?;
     let disruption = Disruption::start(world).await?;
     for nodes in [5, 7] {
         super::scale_room(world, nodes).await?;

@@ -54,12 +54,20 @@ fn slow_readers_are_disconnected_when_memory_is_low() {
     };
     let _slow: Vec<_> = (0..30).map(slow).collect();
     speaker.disable_retries();
+    // The node is low on memory from 85%, and full from 90%. Without pacing, the output can grow by those 12.8 MiB
+    // between two measurements on a busy host, and the node then rejects messages. The reported usage includes
+    // a reserve of 8 MiB, which is therefore the most that the output can grow unmeasured.
+    let has_recent_reading = || {
+        let usage_bytes = limit.usage_bytes(node.pid()).expect("read");
+        node.status().memory.is_some_and(|memory| usage_bytes <= memory.used_bytes)
+    };
     // 20 MB for each reader.
     let filler = "x".repeat(4_000);
     for n in 1..=5_000 {
         speaker.send(&format!("@+filler={filler} PRIVMSG #lounge :{n}."));
         if n % 10 == 0 {
             assert!(!speaker.wait_any(&[&format!(":{n}."), "FAIL"]).contains("FAIL"));
+            wait_until("the node has measured its memory", has_recent_reading);
         }
     }
     assert!(node.metric("chat_connections_closed_total{reason=\"sendq_exceeded\"}") > 0.0);

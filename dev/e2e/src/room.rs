@@ -322,6 +322,17 @@ impl Room<'_> {
         Ok(addresses)
     }
 
+    /// Waits until the room has an event with `reason` whose message contains `text`.
+    pub async fn wait_for_event(&self, reason: &str, text: &str, time_limit: Duration) -> Result<()> {
+        let selector = format!("--field-selector=reason={reason},involvedObject.name={}", self.name);
+        self.cluster
+            .wait_until(&format!("an event says \"{text}\""), time_limit, || async {
+                let events = self.kubectl(&["get", "events", &selector]).await?;
+                Ok(if events.contains(text) { Ok(()) } else { Err(events) })
+            })
+            .await
+    }
+
     /// Waits until the room is Ready and has exactly `nodes` chat nodes, all ready and none terminating.
     pub async fn wait_nodes(&self, nodes: u64, time_limit: Duration) -> Result<()> {
         self.cluster

@@ -110,12 +110,7 @@ async fn delete_room_as_advised(room: Room<'_>) -> Result<Value> {
 }
 
 pub(super) async fn wait_for_crd_outdated_event(room: Room<'_>) -> Result<()> {
-    let selector = format!("--field-selector=reason=CrdOutdated,involvedObject.name={}", room.name);
-    let has_event = || async {
-        let events = room.kubectl(&["get", "events", &selector]).await?;
-        Ok(if events.contains("is older than this operator") { Ok(()) } else { Err(events) })
-    };
-    room.cluster.wait_until("an event says that the CRD is older", WAIT_TIMEOUT, has_event).await
+    room.wait_for_event("CrdOutdated", "is older than this operator", WAIT_TIMEOUT).await
 }
 
 pub(super) async fn older_crd_stops_the_operator(world: &mut World) -> Result<String> {

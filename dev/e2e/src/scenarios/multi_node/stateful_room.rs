@@ -95,26 +95,20 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     Ok(found)
 }
 
-const REMOVAL_EVENT_SELECTOR: &str = "--field-selector=reason=RemovingMember";
+const REMOVAL_EVENT_REASON: &str = "RemovingMember";
 
 /// Waits for the event that announces the removal of the node with `ordinal`. The status is no substitute, because a
 /// node can leave between two status updates.
 async fn wait_for_removal_event(world: &World, ordinal: u32) -> Result<()> {
-    let room = multi_node_room(world);
-    let expected = format!("started to remove node {}-{ordinal} ", STATEFUL_ROOM.name);
-    world
-        .cluster
-        .wait_until(&format!("an event says \"{expected}\""), WAIT_TIMEOUT, || async {
-            let events = room.kubectl(&["get", "events", REMOVAL_EVENT_SELECTOR]).await?;
-            Ok(if events.contains(&expected) { Ok(()) } else { Err(events) })
-        })
-        .await
+    let text = format!("started to remove node {}-{ordinal} ", STATEFUL_ROOM.name);
+    multi_node_room(world).wait_for_event(REMOVAL_EVENT_REASON, &text, WAIT_TIMEOUT).await
 }
 
 pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) -> Result<String> {
     select_stateful_room(world);
     world.cluster.grow_to(KUBERNETES_NODE_COUNT).await?;
-    multi_node_room(world).kubectl(&["delete", "events", REMOVAL_EVENT_SELECTOR]).await?;
+    let removal_events = format!("--field-selector=reason={REMOVAL_EVENT_REASON}");
+    multi_node_room(world).kubectl(&["delete", "events", &removal_events]).await?;
     let disruption = Disruption::start(world).await?;
     for nodes in [5, 7] {
         super::scale_room(world, nodes).await?;

@@ -89,7 +89,8 @@ export class Dialogs {
 
   #drawPerson() {
     const { state } = this.#chat;
-    const { name, members, absent } = state.buffers.get(state.active);
+    const channel = state.buffers.get(state.active);
+    const { name, members, absent } = channel;
     const nick = this.#person;
     this.#drawnMembers = members;
     const choice = (text, run, kind = 'small') => {
@@ -110,10 +111,10 @@ export class Dialogs {
       this.#closeDrawers();
       this.#chat.openMember(nick);
     };
-    const displayName = memberDisplayName(state, state.buffers.get(state.active), nick);
+    const displayName = memberDisplayName(state, channel, nick);
     const note = accountNote({ name: nick, account: members.get(fold(nick))?.account ?? '' });
     setText(byId('person-title'), `${nameLabel(nick, displayName)}${note && `, ${note},`} in ${name}`);
-    const rankChanges = this.#rankChanges(state.buffers.get(state.active), nick);
+    const rankChanges = this.#rankChanges(channel, nick);
     // Replacing a button would cancel a click on it, and take its focus.
     const stamp = JSON.stringify([name, account, host, rankChanges.map(({ text }) => text)]);
     if (stamp === this.#buttonsStamp) return;

@@ -278,8 +278,9 @@ function copyRow(changed, row) {
 function copyChildren(changed, element) {
   const known = [...element.children];
   [...changed.children].forEach((child, at) => {
+    const areBoth = (selector) => child.matches(selector) && known[at].matches(selector);
     if (!known[at]) element.append(child);
-    else if (child.matches('.said, .reactions') && child.classList[0] === known[at].classList[0]) copyChildren(child, known[at]);
+    else if (areBoth('.said') || areBoth('.reactions')) copyChildren(child, known[at]);
     else if (child.matches('.reaction') && child.dataset.reaction === known[at].dataset.reaction) copyReaction(child, known[at]);
     else if (!isSamePart(child, known[at])) known[at].replaceWith(child);
     known[at] = null;

@@ -76,7 +76,6 @@ export function mentionCandidates(state) {
     return note === '' ? candidate(nick) : { name: nick, note };
   };
   const present = [...authors.values(), ...others.filter(({ nick }) => !authors.has(fold(nick)))];
-  const offline = offlineMembers(buffer).filter((name) => !authors.has(fold(name)));
   /** @type {Map<string, Candidate>} The accounts that are present only under other nicks. */
   const renamed = new Map();
   for (const { nick, account } of present) {
@@ -84,10 +83,11 @@ export function mentionCandidates(state) {
     if (account === '' || buffer.members.has(key) || authors.has(key) || renamed.has(key)) continue;
     renamed.set(key, { ...candidate(nick), name: account, note: `online as ${nick}` });
   }
+  const offline = offlineMembers(buffer).filter((name) => !authors.has(fold(name)) && !renamed.has(fold(name)));
   return [
     ...present.map(nickCandidate),
     ...renamed.values(),
-    ...offline.filter((name) => !renamed.has(fold(name))).map((name) => candidate(name, 'offline')),
+    ...offline.map((name) => candidate(name, 'offline')),
     ...(isBroadcastRestricted(state) ? [] : BROADCASTS),
   ];
 }

@@ -129,7 +129,8 @@ fn measure_channels(room: &mut Room, data_dir: &Path, program: &Path, options: &
 fn configure(room: &mut Room, accounts: &Path, account_count: usize) -> Result<()> {
     let channel = |n| serde_json::from_value(serde_json::json!({"name": format!("#room{n}")}));
     room.chat.channels = (0..CHANNEL_COUNT).map(channel).collect::<Result<_, _>>()?;
-    room.chat.history.max_bytes = Some("100Gi".to_owned());
+    // If users could register accounts, the room would slow the writers down as a flood from one address.
+    room.config.accounts.registration = Some(false);
     writer::create_accounts(accounts, account_count)?;
     room.serves_backups = true;
     room.accounts_dir = Some(accounts.to_owned());
